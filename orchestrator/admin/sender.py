@@ -12,12 +12,12 @@ from typing import Any
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking.transport import BlockingTransport
 from raftcache.client.connections.shared.connector import LOOKUP_MS
+from raftcache.client.requests import maps
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.members import NodeConnection
 from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.client.requests.routing import Action, ErrorReply, Outcome, RoutedCall, Routing, Send
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.client.requests.wire_format import Fields
 from raftcache.errors import BadRequest, Forbidden, RequestError, TooLarge, Unsupported
 from raftcache.limits import TIMEOUT_MS_MAX
 
@@ -94,7 +94,7 @@ class Sender:
 
     def send(
         self, spec: RequestSpec[Any], seconds: float, on_failure: OnFailure = lambda _: None
-    ) -> Fields:
+    ) -> maps.Result:
         """Send a request until a node completes it, and return the reply.
 
         Raises:
@@ -179,7 +179,7 @@ class _RestrictedCall(RoutedCall):
         return False
 
 
-def leader_name(reply: Fields) -> str | None:
+def leader_name(reply: maps.Result) -> str | None:
     """Return the name of the leader according to a reply."""
     leader = reply.get("leader")
     return str(leader.get("id")) if isinstance(leader, dict) else None

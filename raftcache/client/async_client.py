@@ -22,14 +22,13 @@ from .fixture_client import local_client
 from .locks.locks import AsyncLock, OnRisk
 from .namespaces import NamespaceBase
 from .queues.queues import AsyncJob, AsyncWorkQueue
-from .requests import wire_format
+from .requests import maps, wire_format
 from .requests.clock import now_ms
 from .requests.routing import Kind
 from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
 from .requests.steps import Await, Changed, Steps, await_steps
 from .requests.value_codecs import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
-from .requests.wire_format import Fields
 from .watch import Cursor
 from .weak_set import SharedWeakSet
 
@@ -231,7 +230,7 @@ class AsyncClient(AsyncClientBase[V]):
             await watch._await_start(deadline_ms)  # noqa: SLF001 - a part of the client
         self._check_usable()
 
-    def _set_later(self, fields: Fields) -> Steps[int]:
+    def _set_later(self, fields: maps.Operation) -> Steps[int]:
         if self._unstarted:
             yield Await(self._await_watches(self._deadline_ms(None)))
         return (yield from super()._set_later(fields))

@@ -10,7 +10,7 @@ from .commands import AsyncCommands, Commands
 from .connections.blocking.write_queue import WriteQueue
 from .connections.shared.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
 from .forks import RenewedAfterFork, process_lock
-from .requests import specs
+from .requests import maps, specs
 from .requests.clock import left, now_ms
 from .requests.durations import parse_client_timeout, parse_timeout, session_ttl_ms_of
 from .requests.response_times import RoundTrip
@@ -18,7 +18,6 @@ from .requests.routing import Routing
 from .requests.sessions import Listener, Session, State
 from .requests.steps import Await, Changed, NeedSession, Pause, Step, Steps, Within
 from .requests.value_codecs import Codec, CodecName, Seconds, V, codec_of
-from .requests.wire_format import Fields
 from .resources import NotCopyable
 from .weak_set import SharedWeakSet
 
@@ -171,7 +170,9 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
             return {"written": 0, "failed": 0}
         return {"written": queue.written, "failed": queue.failed}
 
-    def _enqueue(self: Any, ops: Sequence[Fields], repair: Sequence[Fields] = ()) -> Steps[None]:
+    def _enqueue(
+        self: Any, ops: Sequence[maps.Operation], repair: Sequence[maps.Operation] = ()
+    ) -> Steps[None]:
         """Queue a write with whole keys at once; return the steps that then wait for room."""
         self._check_usable()
         self._notice_fork()
@@ -186,7 +187,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
             self._near_background.drop(ops[0]["key"])
         return waiting
 
-    def _set_later(self, fields: Fields) -> Steps[int]:
+    def _set_later(self, fields: maps.Operation) -> Steps[int]:
         write = {**fields, "key": self._prefix + fields["key"]}
         yield from self._root._enqueue([write])  # noqa: SLF001
         return 0

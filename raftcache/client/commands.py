@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec,
 import msgspec
 
 from .pipeline import AsyncPipeline, Pipeline
-from .requests import comparisons, many_keys, pages, single_keys, specs, wire_format
+from .requests import comparisons, many_keys, maps, pages, single_keys, specs, wire_format
 from .requests.clearing import Clearing
 from .requests.records import (
     Append,
@@ -468,7 +468,7 @@ class WriteCommands(Generic[V]):
         return self._run(many_keys.delete(self._requests, keys, fence, self._seconds(timeout)))
 
     def _write(
-        self, operation: Operation, read: Callable[[wire_format.Fields], T], timeout: Seconds | None
+        self, operation: Operation, read: Callable[[maps.Result], T], timeout: Seconds | None
     ) -> T:
         if isinstance(operation, Set | Delete) and operation.if_value is not None:
             return self._run(comparisons.write(self._requests, operation, read), timeout)

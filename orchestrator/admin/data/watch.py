@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from raftcache.client.requests import maps
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.watch import HOLD_MS, Cursor
 from raftcache.common.text.program import PROGRAM
@@ -58,7 +59,7 @@ class WatchStream:
         assert self.cursor.next_rev is not None, "each reply has the next revision"
         return self.cursor.next_rev
 
-    def events(self) -> Iterator[dict[str, Any]]:
+    def events(self) -> Iterator[maps.Event]:
         """Yield every change from the first revision on, without an end.
 
         Raises:

@@ -53,7 +53,7 @@ class MembershipRequests:
             hint=f"{PROGRAM} status   says why, and what helps",
         )
 
-    def commit(self, fields: dict[str, Any]) -> Members:
+    def commit(self, fields: Any) -> Members:
         """Request a change; return once it is committed.
 
         It is repeated while another is under way.

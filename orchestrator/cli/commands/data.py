@@ -5,11 +5,12 @@ import math
 import os
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from typing import Any
 
 from raftcache.client import Copy, Incr, Item, Record
+from raftcache.client.requests import maps
 from raftcache.client.requests.steps import REQUESTS
 from raftcache.client.watch import Cursor
 from raftcache.common.text.program import PROGRAM
@@ -430,7 +431,7 @@ def _item_for_json(item: Item[bytes]) -> dict[str, Any]:
     return _for_json(fields)
 
 
-def _for_json(item: dict[str, Any]) -> dict[str, Any]:
+def _for_json(item: Mapping[str, Any]) -> dict[str, Any]:
     return {
         name: as_json_value(value) if isinstance(value, bytes) else value
         for name, value in item.items()
@@ -499,7 +500,7 @@ class ChangePrinter:
         self._key_width = _KEY_WIDTHS[0]
         self._rev_width = _REV_WIDTH
 
-    def print_change(self, event: dict[str, Any]) -> None:
+    def print_change(self, event: maps.Event) -> None:
         """Print a change at once, because a program may read the pipe."""
         if self._console.as_json:
             self._console.record(**_for_json(event))
@@ -518,7 +519,7 @@ class ChangePrinter:
         print("  ".join(cells).rstrip(), flush=True)
 
 
-def _before(event: dict[str, Any]) -> str:
+def _before(event: maps.Event) -> str:
     if event.get("prev_omitted"):
         return "(before: left out, a collection or too large)"
     before = event.get("prev")

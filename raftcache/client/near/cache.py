@@ -15,10 +15,11 @@ from raftcache.client.blocking_client import Client
 from raftcache.client.client_base import ClientBase, check_client
 from raftcache.client.commands import AsyncWriteCommands, WriteCommands
 from raftcache.client.forks import RenewedAfterFork, process_lock
+from raftcache.client.requests import maps
 from raftcache.client.requests.durations import parse_positive
 from raftcache.client.requests.steps import Steps
 from raftcache.client.requests.value_codecs import BYTES, Codec, Seconds, Text, V, as_bytes
-from raftcache.client.requests.wire_format import Fields, decoded, value_of
+from raftcache.client.requests.wire_format import decoded, value_of
 from raftcache.client.resources import Closeable
 
 from . import reads
@@ -118,7 +119,7 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
             return None
         return memory.look_up(key, background.wake)
 
-    def _ask(self, key: bytes, seconds: Seconds | None) -> Steps[Fields]:
+    def _ask(self, key: bytes, seconds: Seconds | None) -> Steps[maps.Result]:
         """Read a key from the cluster, and return the reply."""
         deadline = self.client._deadline_ms(seconds) / 1_000
         memory = self._check(key)

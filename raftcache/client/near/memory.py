@@ -21,8 +21,8 @@ from typing import Concatenate, Final, ParamSpec, TypeVar
 import msgspec
 
 from raftcache.client.forks import marker
+from raftcache.client.requests import maps
 from raftcache.client.requests.clock import since_boot_s
-from raftcache.client.requests.wire_format import Fields
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -233,7 +233,7 @@ class Memory:
         return Position(self._epoch, self._rev, self.clock())
 
     @_atomic
-    def apply(self, position: Position, reply: Fields) -> None:
+    def apply(self, position: Position, reply: maps.Result) -> None:
         """Apply the reply to a request of the watch. Several requests may overlap."""
         if position.epoch != self._epoch:
             return
@@ -275,7 +275,7 @@ class Memory:
         self._misses += 1
 
     @_atomic
-    def needs_watch(self, read: Read, rev: int, results: Sequence[Fields]) -> bool:
+    def needs_watch(self, read: Read, rev: int, results: Sequence[maps.Result]) -> bool:
         """Return whether the watch should advance to the revision of a read, before its end."""
         if not read.for_caller or self.clock() >= self._readable_until():
             return True
@@ -283,7 +283,7 @@ class Memory:
 
     @_atomic
     def end_read(
-        self, read: Read, rev: int, results: Sequence[Fields], *, has_polled: bool
+        self, read: Read, rev: int, results: Sequence[maps.Result], *, has_polled: bool
     ) -> None:
         """Store the results of a read at a revision.
 
@@ -361,7 +361,7 @@ class Memory:
             self._idle_at = self.clock() + IDLE_S
             self._is_awake = True
 
-    def _apply(self, event: Fields) -> None:
+    def _apply(self, event: maps.Event) -> None:
         """Apply an event. It lacks the time to live, which a new value may have."""
         key, value = event["key"], event.get("value")
         entry = self._entries.get(key)
@@ -379,7 +379,7 @@ class Memory:
         entry.event_rev = event["rev"]
         self._resize(key, entry, value)
 
-    def _store(self, key: bytes, entry: Entry, result: Fields, sent: float) -> None:
+    def _store(self, key: bytes, entry: Entry, result: maps.Result, sent: float) -> None:
         """Store a result. Reads of an expiring key end early enough to be reported in time."""
         ttl_ms = result.get("ttl_ms")
         until = math.inf
@@ -439,6 +439,6 @@ class Memory:
         self._current_at = -math.inf
 
 
-def _known_since(result: Fields, rev: int) -> int:
+def _known_since(result: maps.Result, rev: int) -> int:
     """Return the revision from which the result of a read at ``rev`` is known to hold."""
     return int(result["mod_rev"]) if result.get("found") else rev

@@ -14,11 +14,12 @@ from msgspec.structs import replace
 
 from raftcache.errors import Conflict, RequestError, TooLarge
 
+from . import maps
 from .records import Compare, Copy, Delete, Fence, Get, Operation, Outcome, Record, Set, TxnResult
 from .specs import OPERATIONS_MAX, RequestBuilder, operations_of
 from .steps import REQUESTS, Steps
 from .value_codecs import BYTES, STR, Codec, Stored, as_bytes, encoded
-from .wire_format import Fields, mod_rev_of, record_of
+from .wire_format import mod_rev_of, record_of
 
 T = TypeVar("T")
 
@@ -36,7 +37,7 @@ _COMPARISONS: Final = {
 
 
 def write(
-    requests: RequestBuilder[Any], operation: Set | Delete, read: Callable[[Fields], T]
+    requests: RequestBuilder[Any], operation: Set | Delete, read: Callable[[maps.Result], T]
 ) -> Steps[T]:
     """Write or delete a key if its value is ``if_value``.
 

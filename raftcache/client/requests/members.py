@@ -3,12 +3,13 @@
 import math
 import os
 from collections.abc import Iterable
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import msgspec
 
 from raftcache.limits import CLIENT_NAME_MAX
 
+from . import maps
 from .listeners import WatchOutage
 from .response_times import RoundTrip
 
@@ -73,7 +74,7 @@ class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
             self._last_stranger = self._last_stranger if is_known else leader
         return connection.is_named
 
-    def learn(self, reply: dict[str, Any]) -> None:
+    def learn(self, reply: maps.Result) -> None:
         """Take the members from a reply, unless the node has no leader and may be out of date."""
         try:
             members = msgspec.convert(reply.get("members"), list[_Member])

@@ -6,10 +6,10 @@ from msgspec.structs import asdict, replace
 
 from raftcache.errors import Undecodable
 
+from . import maps
 from .records import Item, Page, StrItem
 from .specs import RequestSpec
 from .steps import Steps
-from .wire_format import Fields
 
 V = TypeVar("V")
 
@@ -17,7 +17,7 @@ V = TypeVar("V")
 def read(spec: RequestSpec[Page[V]]) -> Steps[Page[V]]:
     """Return the first page that has an item, or the last one. All are of one revision."""
 
-    def with_reply(reply: Fields) -> tuple[Page[V], Fields]:
+    def with_reply(reply: maps.Result) -> tuple[Page[V], maps.Result]:
         return spec.read(reply), reply
 
     request: RequestSpec[Any] = replace(spec, read=with_reply)

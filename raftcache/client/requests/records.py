@@ -11,6 +11,7 @@ import msgspec
 
 from raftcache.errors import RequestError
 
+from . import maps
 from .durations import ttl_ms_of
 from .value_codecs import Codec, Seconds, Text, V, as_bytes, encoded, require_int
 
@@ -149,10 +150,10 @@ class WholeKeyFields(dict[str, Any]):
 class Get(msgspec.Struct, frozen=True):
     """Read a key. The result is a :class:`Record`, or None if the key does not exist."""
 
-    op: ClassVar = "get"
+    op: ClassVar[maps.OperationName] = "get"
     key: Text
 
-    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+    def fields(self, _codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
         return {"op": self.op, "key": as_bytes(self.key)}
 
@@ -164,7 +165,7 @@ class GetStored(Get, frozen=True):
 class Set(msgspec.Struct, frozen=True):
     """Write a key. The result is its new revision. The fields are those of :meth:`Client.set`."""
 
-    op: ClassVar = "set"
+    op: ClassVar[maps.OperationName] = "set"
     key: Text
     value: Any
     if_mod_rev: int | None = None
@@ -178,10 +179,10 @@ class Set(msgspec.Struct, frozen=True):
     keep_ttl: bool = False
     """An existing key keeps its TTL, and stays sliding or bound."""
 
-    def fields(self, codec: Codec[Any]) -> dict[str, Any]:
+    def fields(self, codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
         key = as_bytes(self.key)
-        fields: dict[str, Any] = {"op": self.op, "key": key, "value": encoded(codec, self.value)}
+        fields: maps.Operation = {"op": self.op, "key": key, "value": encoded(codec, self.value)}
         if self.ttl is not None:
             fields["ttl_ms"] = ttl_ms_of(self.ttl)
         if self.sliding:
@@ -198,30 +199,34 @@ class Set(msgspec.Struct, frozen=True):
 class Delete(msgspec.Struct, frozen=True):
     """Delete a key. The result says whether it existed."""
 
-    op: ClassVar = "delete"
+    op: ClassVar[maps.OperationName] = "delete"
     key: Text
     if_mod_rev: int | None = None
     if_value: Any = None
     fence: Fence | None = None
 
-    def fields(self, codec: Codec[Any]) -> dict[str, Any]:
+    def fields(self, codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
-        fields = {"op": self.op, "key": as_bytes(self.key)}
+        fields: maps.Operation = {"op": self.op, "key": as_bytes(self.key)}
         return with_fence(_with_conditions(fields, self, codec), self.fence)
 
 
 class Incr(msgspec.Struct, frozen=True):
     """Add ``by`` to an integer. The result is the sum. ``ttl`` applies only to a new key."""
 
-    op: ClassVar = "incr"
+    op: ClassVar[maps.OperationName] = "incr"
     key: Text
     by: int = 1
     ttl: Seconds | None = None
     fence: Fence | None = None
 
-    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+    def fields(self, _codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
-        fields = {"op": self.op, "key": as_bytes(self.key), "by": require_int("by", self.by)}
+        fields: maps.Operation = {
+            "op": self.op,
+            "key": as_bytes(self.key),
+            "by": require_int("by", self.by),
+        }
         if self.ttl is not None:
             fields["ttl_ms"] = ttl_ms_of(self.ttl)
         return with_fence(fields, self.fence)
@@ -230,12 +235,12 @@ class Incr(msgspec.Struct, frozen=True):
 class Expire(msgspec.Struct, frozen=True):
     """Set the TTL of a key; None removes it. The result says whether the key exists."""
 
-    op: ClassVar = "expire"
+    op: ClassVar[maps.OperationName] = "expire"
     key: Text
     ttl: Seconds | None
     fence: Fence | None = None
 
-    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+    def fields(self, _codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
         key = as_bytes(self.key)
         ttl_ms = None if self.ttl is None else ttl_ms_of(self.ttl)
@@ -245,32 +250,36 @@ class Expire(msgspec.Struct, frozen=True):
 class IncrFloat(msgspec.Struct, frozen=True):
     """Add ``by`` to a decimal number. The result is the sum."""
 
-    op: ClassVar = "incr_float"
+    op: ClassVar[maps.OperationName] = "incr_float"
     key: Text
     by: float
     fence: Fence | None = None
 
-    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+    def fields(self, _codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
         if not isinstance(self.by, int | float):
             raise TypeError(f"by is {self.by!r}: it must be a number")
-        fields = {"op": self.op, "key": as_bytes(self.key), "by": b"%r" % float(self.by)}
+        fields: maps.Operation = {
+            "op": self.op,
+            "key": as_bytes(self.key),
+            "by": b"%r" % float(self.by),
+        }
         return with_fence(fields, self.fence)
 
 
 class Append(msgspec.Struct, frozen=True):
     """Write bytes at the end of a value, or at ``offset``. The result is its new length."""
 
-    op: ClassVar = "append"
+    op: ClassVar[maps.OperationName] = "append"
     key: Text
     value: Text
     """Bytes or text. The codec is not applied."""
     offset: int | None = None
     fence: Fence | None = None
 
-    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+    def fields(self, _codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
-        fields: dict[str, Any] = {
+        fields: maps.Operation = {
             "op": self.op,
             "key": as_bytes(self.key),
             "value": as_bytes(self.value),
@@ -283,18 +292,23 @@ class Append(msgspec.Struct, frozen=True):
 class Copy(msgspec.Struct, frozen=True):
     """Copy or move a key with its TTL to ``target``. The result says whether it did."""
 
-    op: ClassVar = "copy"
+    op: ClassVar[maps.OperationName] = "copy"
     key: Text
     target: Text
     move: bool = False
     replace: bool = True
     fence: Fence | None = None
 
-    def fields(self, _codec: Codec[Any]) -> dict[str, Any]:
+    def fields(self, _codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
-        keys = {"key": as_bytes(self.key), "target": as_bytes(self.target)}
-        options = {"move": bool(self.move), "replace": bool(self.replace)}
-        return with_fence({"op": self.op, **keys, **options}, self.fence)
+        fields: maps.Operation = {
+            "op": self.op,
+            "key": as_bytes(self.key),
+            "target": as_bytes(self.target),
+            "move": bool(self.move),
+            "replace": bool(self.replace),
+        }
+        return with_fence(fields, self.fence)
 
 
 Operation: TypeAlias = Get | Set | Delete | Incr | Expire | IncrFloat | Append | Copy
@@ -327,7 +341,7 @@ class TxnResult(msgspec.Struct, frozen=True):
     results: tuple[Record[Any] | int | float | bool | None, ...]
 
 
-def with_fence(fields: dict[str, Any], fence: Fence | None) -> dict[str, Any]:
+def with_fence(fields: maps.Operation, fence: Fence | None) -> maps.Operation:
     """Add a fence to the fields of a request, and return them."""
     if fence is None:
         return fields
@@ -340,8 +354,8 @@ def with_fence(fields: dict[str, Any], fence: Fence | None) -> dict[str, Any]:
 
 
 def _with_conditions(
-    fields: dict[str, Any], operation: Set | Delete, codec: Codec[Any]
-) -> dict[str, Any]:
+    fields: maps.Operation, operation: Set | Delete, codec: Codec[Any]
+) -> maps.Operation:
     if operation.if_mod_rev is not None:
         fields["if_mod_rev"] = require_int("if_mod_rev", operation.if_mod_rev)
     if operation.if_value is not None:

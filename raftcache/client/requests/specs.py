@@ -4,7 +4,7 @@ Both clients use this module and differ only in how they send the requests.
 """
 
 import re
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from operator import itemgetter
 from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
@@ -15,12 +15,12 @@ from raftcache.errors import TooLarge
 from raftcache.limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT
 from raftcache.operations import WRITE_OPS
 
+from . import maps
 from . import wire_format as wire
 from .records import Compare, Fence, Operation, Outcome, Page, TxnResult, with_fence
 from .routing import ErrorReply, Kind, OkReply
 from .routing import Outcome as Settled
 from .value_codecs import Codec, Text, V, as_bytes
-from .wire_format import Fields
 
 T = TypeVar("T")
 
@@ -37,7 +37,7 @@ _PORT_MAX: Final = 65_535
 _NAMES: Final = [kind.__name__ for kind in get_args(Operation)]
 
 
-class OneWrite(list[Fields]):
+class OneWrite(list[maps.Operation]):
     """The operations of a batch that takes one sequence number as a whole, not one for each."""
 
     __slots__ = ()
@@ -51,9 +51,9 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
     """
 
     op: str
-    fields: Fields
+    fields: maps.Operation
     kind: Kind
-    read: Callable[[Fields], T]
+    read: Callable[[maps.Result], T]
     pinned: str | None = None
     """The only endpoint that may answer. None: any."""
     joins: bool = False
@@ -72,7 +72,7 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
         return self.fields.get("read") == "local" or self.op == "watch"
 
 
-PROBE: Final = RequestSpec("ping", {}, Kind.READ, dict, reconnects=False)
+PROBE: Final = RequestSpec("ping", {}, Kind.READ, wire.whole_reply, reconnects=False)
 """Measures the round trip. Any node answers it at once, also without a leader."""
 
 
@@ -101,20 +101,24 @@ class RequestBuilder(Generic[V]):
         self.codec = codec
 
     def get(
-        self, key: Text, result_of: Callable[[bytes, Fields, Codec[V]], T], *, local: bool = False
+        self,
+        key: Text,
+        result_of: Callable[[bytes, maps.Result, Codec[V]], T],
+        *,
+        local: bool = False,
     ) -> RequestSpec[T]:
         """Build a ``get``. ``result_of`` converts the key and the reply to the result."""
         stored_key = as_bytes(key)
-        fields: Fields = {"op": "get", "key": stored_key}
+        fields: maps.Operation = {"op": "get", "key": stored_key}
         if local:
             fields["read"] = "local"
 
-        def read(reply: Fields) -> T:
+        def read(reply: maps.Result) -> T:
             return result_of(stored_key, reply, self.codec)
 
         return RequestSpec("get", fields, Kind.READ, read, None, not local)
 
-    def write(self, operation: Operation, read: Callable[[Fields], T]) -> RequestSpec[T]:
+    def write(self, operation: Operation, read: Callable[[maps.Result], T]) -> RequestSpec[T]:
         """Build the request of an operation that changes a key."""
         fields = operation.fields(self.codec)
         return RequestSpec(operation.op, fields, Kind.MUTATION, read, None, True)
@@ -131,7 +135,7 @@ class RequestBuilder(Generic[V]):
                 " a pipeline, which has no limit"
             )
         outcomes = partial(wire.outcomes_of, operations, codec=self.codec)
-        fields: Fields = {"ops": self._all_fields(operations)}
+        fields: maps.Operation = {"ops": self._all_fields(operations)}
         return RequestSpec("batch", fields, _kind_of(operations), outcomes)
 
     def txn(
@@ -144,7 +148,7 @@ class RequestBuilder(Generic[V]):
         """Build a ``txn``."""
         if isinstance(compare, Compare):
             raise TypeError(f"expected a list of conditions, not {compare!r}")
-        fields: Fields = {
+        fields: maps.Operation = {
             "compare": [wire.compare_fields(comparison, self.codec) for comparison in compare],
             "then": self._all_fields(then),
             "else": self._all_fields(otherwise),
@@ -172,7 +176,7 @@ class RequestBuilder(Generic[V]):
         **options: Any,
     ) -> RequestSpec[Page[V]]:
         """Build a ``range`` that returns one page. An option that is None or false is not sent."""
-        fields = _range_fields(prefix, start, end)
+        fields: Any = _range_fields(prefix, start, end)
         fields["limit"] = PAGE_LIMIT
         if after is not None:
             fields["after"] = as_bytes(after)
@@ -193,7 +197,7 @@ class RequestBuilder(Generic[V]):
 
     def claim_job(self, prefix: bytes, token: bytes, max_attempts: int) -> RequestSpec[ClaimReply]:
         """Build a ``claim_job``."""
-        fields = {"prefix": prefix, "token": token, "max_attempts": max_attempts}
+        fields: maps.Operation = {"prefix": prefix, "token": token, "max_attempts": max_attempts}
         read = partial(msgspec.convert, type=ClaimReply)
         return RequestSpec("claim_job", fields, Kind.MUTATION, read)
 
@@ -202,7 +206,7 @@ class RequestBuilder(Generic[V]):
         read = partial(msgspec.convert, type=NextJobReply)
         return RequestSpec("next_job", {"prefix": prefix}, Kind.READ, read)
 
-    def _all_fields(self, operations: Sequence[Operation]) -> list[Fields]:
+    def _all_fields(self, operations: Sequence[Operation]) -> list[maps.Operation]:
         return [operation.fields(self.codec) for operation in operations]
 
 
@@ -231,23 +235,23 @@ def operations_of(operations: Iterable[Operation]) -> list[Operation]:
 
 def count(prefix: Text) -> RequestSpec[int]:
     """Build a ``range`` that returns the number of keys."""
-    fields = {**_range_fields(prefix, None, None), "count_only": True}
+    fields: maps.Operation = {**_range_fields(prefix, None, None), "count_only": True}
     return RequestSpec("range", fields, Kind.READ, itemgetter("count"))
 
 
 def ask(
-    op: str, endpoint: str | None = None, fields: Fields | None = None
-) -> RequestSpec[Mapping[str, Any]]:
+    op: str, endpoint: str | None = None, fields: maps.NodeRequest | None = None
+) -> RequestSpec[maps.Result]:
     """Build a request about a node itself: any node, or the one at ``endpoint``.
 
     Raises:
         ValueError: ``endpoint`` is not valid.
     """
     node = None if endpoint is None else _parse_endpoint(endpoint)
-    return RequestSpec(op, fields or {}, Kind.READ, dict, node)
+    return RequestSpec(op, fields or {}, Kind.READ, wire.whole_reply, node)
 
 
-def outcome_of(reply: Fields) -> Settled:
+def outcome_of(reply: maps.Result) -> Settled:
     """Classify a node's reply for the routing of the call."""
     leader = wire.leader_of(reply)
     return OkReply(leader) if reply["ok"] else ErrorReply(wire.error_of(reply), leader)
@@ -292,7 +296,7 @@ def _parse_endpoint(text: str) -> str:
     return endpoint
 
 
-def _range_fields(prefix: Text | None, start: Text | None, end: Text | None) -> Fields:
+def _range_fields(prefix: Text | None, start: Text | None, end: Text | None) -> maps.Operation:
     if prefix is not None:
         if start is not None or end is not None:
             raise ValueError("a range needs either prefix, or start and end, not both")

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import msgspec
 from msgspec import UNSET, Meta, UnsetType
 
-from raftcache.client import Fence, Fenced, Item, Operation, Outcome, RequestError
+from raftcache.client import Fence, Fenced, Get, Item, Operation, Outcome, RequestError
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.json_text import Text, text_of
 from raftcache.gateway.http.responses import HttpError, error_of, result_of
@@ -188,7 +188,9 @@ async def txn(context: Context, call: RouteCall) -> TransactionResults:
 
 def _fenced(operation: AnyOperation, fence: Fence | None) -> Operation:
     plain = operation.for_client()
-    return msgspec.structs.replace(plain, fence=fence) if fence and operation.row.writes else plain
+    if fence is None or isinstance(plain, Get):
+        return plain
+    return msgspec.structs.replace(plain, fence=fence)
 
 
 def _require_fence_held(ops: Sequence[AnyOperation], outcomes: Sequence[Outcome]) -> None:

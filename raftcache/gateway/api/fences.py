@@ -4,12 +4,13 @@ They are in the query, and not in headers, because a gateway that does not know 
 write instead of ignoring its fence.
 """
 
-from typing import Annotated, Any
+from typing import Annotated
 
 import msgspec
 from msgspec import Meta
 
 from raftcache.client import Fence
+from raftcache.client.raw import Operation
 from raftcache.limits import INT64_MAX, KEY_BYTES_MAX
 
 
@@ -48,7 +49,7 @@ class FenceQuery(msgspec.Struct, frozen=True, kw_only=True):
             return None
         return Fence(self.fence_key, self.fence_create_rev)
 
-    def fenced(self, fields: dict[str, Any]) -> dict[str, Any]:
+    def fenced(self, fields: Operation) -> Operation:
         """Return the fields of a request to a node with the fence, if there is one."""
         fence = self.fence
         return fields if fence is None else {**fields, "fence": msgspec.structs.asdict(fence)}

@@ -17,7 +17,7 @@ async def collect(context: Context, steps: Collection[T]) -> T:
     """Run the steps of an ``inspect`` topic against the current nodes."""
     nodes = {node.id: node.client for node in context.nodes}
 
-    async def ask(node: str, request: dict[str, Any]) -> Reply | None:
+    async def ask(node: str, request: Any) -> Reply | None:
         if node not in nodes:  # It was removed after its status was read.
             return None
         try:

@@ -47,7 +47,7 @@ async def elements(context: Context, call: RouteCall) -> Elements:
     """Return the next elements of a collection."""
     query: ElementsQuery = call.query
     action = Slice(Ranks(query.offset, query.offset + ROWS - 1))
-    fields = {"key": checked_key(query.key), "action": action}
+    fields: raw.Operation = {"key": checked_key(query.key), "action": action}
     requested = raw.request(context.client, "collection_read", fields, raw.Kind.READ, None)
     reply = await result_of(requested, is_read=True)
     kind = reply["collection_type"]

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from raftcache.client import Item
-from raftcache.client.raw import ask_node
+from raftcache.client.raw import NodeRequest, ask_node
 from raftcache.common.formats.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder, recipe_name
 from raftcache.errors import RequestError
 from raftcache.gateway.api.context import Context
@@ -82,7 +82,7 @@ async def locks(context: Context, call: RouteCall) -> LockQueues:
 
 async def _holders(context: Context, namespace: bytes) -> dict[int, LockHolder]:
     """Return the holders by the revisions of their keys; none if no node tells them."""
-    request = {"topic": "locks", "prefix": namespace}
+    request: NodeRequest = {"topic": "locks", "prefix": namespace}
     for node in context.nodes:
         with suppress(RequestError):
             reply = await ask_node(

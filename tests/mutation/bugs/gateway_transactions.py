@@ -33,7 +33,9 @@ GATEWAY_TRANSACTION_BUGS = (
     bug(
         "commits a single string of a script without its condition",
         "a script is atomic",
-        in_gateway("scripts.commit:_as_one_set", '{**write, "if_mod_rev": check["to"]}', "write"),
+        in_gateway(
+            "scripts.commit:_as_one_set", '{**write, "if_mod_rev": int(check["to"])}', "write"
+        ),
     ),
     bug(
         "does not check the reads of a script that writes nothing",

@@ -50,7 +50,7 @@ def _group(chance: Random, key: str, other: str, marks: Mapping[str, int]) -> Fi
     return {"compare": [{"key": marked, "field": "mark", "cmp": "=", "to": mark}], "do": steps}
 
 
-def send_edit(client: Client[bytes], op: str, request: Fields) -> Result:
+def send_edit(client: Client[bytes], op: str, request: Any) -> Result:
     """Send a request, and return its result for the history."""
     spec = RequestSpec(op, request, Kind.MUTATION, result_of_reply)
     return client._perform(spec, None)  # noqa: SLF001 - the client has no public method for it

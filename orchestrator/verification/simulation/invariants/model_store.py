@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from operator import eq, gt, lt, ne
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -28,6 +28,8 @@ from raftcache.store.state.sessions import Sessions
 
 from .model_collections import Fields, ModelCollection, execute
 from .stored_collections import as_model
+
+_AnySet: TypeAlias = c.Set | c.SetExpiring | c.SetWithOptions | c.SetKeepingTtl
 
 WINDOW: Final = 1024
 """How far a sequence number may be above ``ack``, according to the protocol."""
@@ -89,7 +91,7 @@ class RefusedError(Exception):
     """An operation has no effect."""
 
 
-def _refuse(_command: Any) -> None:
+def _refuse(_command: c.Command | c.Operation) -> None:
     raise RefusedError
 
 
@@ -229,7 +231,7 @@ class ModelStore:
             if 0 < self.keys[key].deadline_ms <= self.time_ms:
                 self._remove(key, "expire")
 
-    def _apply_command(self, command: Any) -> None:
+    def _apply_command(self, command: c.Command | c.Operation) -> None:
         self._deletable = DELETED_MAX
         self._try(command)
 
@@ -308,14 +310,14 @@ class ModelStore:
             self._remove(key, kind)
         return len(bound)
 
-    def _try(self, command: Any) -> bool:
+    def _try(self, command: c.Command | c.Operation) -> bool:
         try:
             self._do(command)
         except RefusedError:
             return False
         return True
 
-    def _do(self, command: Any) -> None:
+    def _do(self, command: c.Command | c.Operation) -> None:
         """Do a command, or raise RefusedError."""
         self._handlers[type(command)](command)
 
@@ -389,7 +391,7 @@ class ModelStore:
             self.outcomes[session, seq] = list(self._outcomes) if is_done else []
             state.done.add(seq)
 
-    def _check_condition(self, command: Any) -> None:
+    def _check_condition(self, command: _AnySet | c.Delete) -> None:
         if getattr(command, "prev", False):
             self._string(command.key)
         record = self.keys.get(command.key)
@@ -398,7 +400,7 @@ class ModelStore:
         if command.if_mod_rev not in {None, mod_rev} or has_other_value:
             raise RefusedError
 
-    def _set(self, command: Any) -> None:
+    def _set(self, command: _AnySet) -> None:
         session = getattr(command, "session", None)
         if session is not None and not self._may_bind(session, command.key):
             raise RefusedError
@@ -460,11 +462,14 @@ class ModelStore:
             raise RefusedError
         return value
 
-    def _on_collection(self, command: Any) -> None:
+    def _on_collection(self, command: c.CollectionRead | c.CollectionWrite) -> None:
         self._store(command.key, self._execute(command, command.key))
 
-    def _execute(self, command: Any, key: bytes) -> ModelCollection | None:
+    def _execute(
+        self, command: c.CollectionRead | c.CollectionWrite, key: bytes
+    ) -> ModelCollection | None:
         """Record the outcome of a command's action, and return the new value of the key."""
+        assert command.collection_type is not None, "the simulated clients name the type"
         before = self._collection(key, command.collection_type)
         now_ms = self.time_ms if self.version >= actions.CONSUMER_GROUPS_VERSION else None
         after, outcome = execute(command.collection_type, before, command.action, now_ms)
@@ -739,7 +744,7 @@ class ModelStore:
             self._changed = outer
 
 
-def _is_quiet(command: Any, outcome: Fields) -> bool:
+def _is_quiet(command: c.Command | c.Operation, outcome: Fields) -> bool:
     """Return whether the result of a command leaves out the elements of its outcome."""
     return getattr(command, "quiet", False) and not outcome.keys().isdisjoint(("members", "values"))
 
@@ -751,7 +756,7 @@ def _is_freed_at_once(key: bytes, record: ModelValue, keep: c.FlushKeeps) -> boo
     return bool(record.session or (_OF_QUEUE.search(key) and not record.deadline_ms))
 
 
-def _check_not_evicted(command: Any, going: set[bytes]) -> None:
+def _check_not_evicted(command: c.Command | c.Operation, going: set[bytes]) -> None:
     """Check that an entry evicts no key that it writes, or has a condition on."""
     match command:
         case c.IdempotentCommand() | c.Fenced():

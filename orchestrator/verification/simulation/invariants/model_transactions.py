@@ -145,7 +145,7 @@ class ModelWithTransactions(ModelStore):
     def _locked(self) -> tuple[bytes, ...]:
         return tuple(prefix for transaction in self.open.values() for prefix in transaction.locked)
 
-    def _apply_command(self, command: Any) -> None:
+    def _apply_command(self, command: c.Command | c.Operation) -> None:
         """Apply a command, unless it writes to a locked database.
 
         A group or batch that is refused for this reason still uses up its sequence number.
@@ -157,10 +157,10 @@ class ModelWithTransactions(ModelStore):
             if is_retry or isinstance(command.op, c.Group | c.Batch):
                 self._once(command.session, command.seq, command.ack, c.Batch(()))
 
-    def _writes_to(self, command: Any, prefixes: tuple[bytes, ...]) -> bool:
+    def _writes_to(self, command: c.Command | c.Operation, prefixes: tuple[bytes, ...]) -> bool:
         return any(key.startswith(prefixes) for key in self._targets(command))
 
-    def _targets(self, command: Any) -> Iterator[bytes]:
+    def _targets(self, command: c.Command | c.Operation) -> Iterator[bytes]:
         """Yield the keys that a command may change, and the databases in its ranges."""
         if isinstance(command, c.IdempotentCommand | c.Fenced):
             yield from self._targets(command.op)

@@ -107,7 +107,7 @@ class Caller:
             self._counts["misdirected"] += 1
         sent = self._cluster.request(node, "batch", timeout_ms=step.timeout_ms, **self._fields)
         self._latest = sent
-        sent.on_answer = lambda _: self._settle(call, sent, outcome_of(sent.reply), endpoint)
+        sent.on_answer = lambda _: self._settle(call, sent, outcome_of(sent.replies[0]), endpoint)
 
         def on_timeout() -> None:
             if not sent.done:

@@ -39,7 +39,7 @@ class SimulatedCall:
     sent_us: int
     timeout_ms: int = TIMEOUT_MS_DEFAULT
     life: int = 0
-    replies: list[dict[str, Any]] = field(default_factory=list)
+    replies: list[Any] = field(default_factory=list)
     on_answer: Callable[["SimulatedCall"], None] | None = None
     is_fresh_read: bool = False
     floor_rev: int = 0
@@ -53,7 +53,8 @@ class SimulatedCall:
     def reply(self) -> dict[str, Any]:
         """The only reply."""
         assert len(self.replies) == 1, f"{len(self.replies)} answers to {self}"
-        return self.replies[0]
+        reply: dict[str, Any] = self.replies[0]
+        return reply
 
     @property
     def outcome(self) -> str:

@@ -11,13 +11,12 @@ from typing import Any, Final, TypeAlias
 
 from raftcache.client.connections.shared.session_manager import Numbered, SessionManager
 from raftcache.client.connections.shared.transport import DIRECT_WAIT_MS
-from raftcache.client.requests import wire_format
+from raftcache.client.requests import maps, wire_format
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.response_times import work_ms
 from raftcache.client.requests.routing import Kind, OkReply
 from raftcache.client.requests.sessions import AllocatedNumbers
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.client.requests.wire_format import Fields
 
 from .callbacks import Timer, when_done
 from .connection import Report
@@ -26,7 +25,7 @@ from .transport import AsyncTransport, FirstRequest
 WORK_MS_MAX: Final = 10
 """A request that needs more time has a task, so that later ones know that they wait for it."""
 
-Deliver: TypeAlias = Callable[[Fields | BaseException], None]
+Deliver: TypeAlias = Callable[[maps.Result | BaseException], None]
 """Receives the successful reply or the error. It is called again if it has raised an exception."""
 
 _READ = Kind.READ
@@ -38,7 +37,7 @@ def is_last_callback(loop: asyncio.AbstractEventLoop) -> bool:
     return not getattr(loop, "_ready", True)
 
 
-def _is_complete(reply: Fields) -> bool:
+def _is_complete(reply: maps.Result) -> bool:
     """Return whether each write of a numbered request has succeeded, and has its result."""
     return all(
         result["ok"] and "reply_dropped" not in result for result in reply.get("results", [reply])
@@ -57,7 +56,7 @@ class _Attempt(FirstRequest):
         if self.numbered is not None:
             self.numbered.numbers.settle()
 
-    def finish(self, outcome: Fields | BaseException) -> None:
+    def finish(self, outcome: maps.Result | BaseException) -> None:
         """Release what an interrupted task may have left, and deliver the outcome of the call."""
         self.release()
         self.connection.forget(self.id)
@@ -182,7 +181,7 @@ class AsyncDirectCalls:
     async def _continue(self, request_id: int) -> None:
         if (attempt := self._attempts.get(request_id)) is None:
             return  # it has ended meanwhile, or has another task
-        outcome: Fields | BaseException | None = None
+        outcome: maps.Result | BaseException | None = None
         try:
             del self._attempts[request_id]
             try:

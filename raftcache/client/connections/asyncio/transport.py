@@ -13,9 +13,8 @@ import zmq
 
 from raftcache.client.connections.shared.descriptors import reason_of
 from raftcache.client.connections.shared.zmq_context import ZmqContext
-from raftcache.client.requests import routing, wire_format
+from raftcache.client.requests import maps, routing, wire_format
 from raftcache.client.requests.clock import left_s, now_ms
-from raftcache.client.requests.wire_format import Fields
 from raftcache.errors import OutcomeUnknown
 
 from .connection import AsyncConnection, Report
@@ -62,8 +61,12 @@ class AsyncTransport:
         return self._is_closed or self._context.is_inherited
 
     async def perform(
-        self, call: routing.RoutedCall, op: str, fields: Fields, first: FirstRequest | None = None
-    ) -> Fields:
+        self,
+        call: routing.RoutedCall,
+        op: str,
+        fields: maps.Operation,
+        first: FirstRequest | None = None,
+    ) -> maps.Result:
         """Send one call, or continue it after ``first``, and return its successful reply.
 
         Raises:
@@ -92,7 +95,7 @@ class AsyncTransport:
                 if isinstance(step, routing.Pause):
                     current = _PAUSE_ID
                     loop.call_later(
-                        left_s(step.until_ms), outcomes.put_nowait, (_PAUSE_ID, None, {})
+                        left_s(step.until_ms), outcomes.put_nowait, (_PAUSE_ID, None, maps.Result())
                     )
                 else:
                     current = self.next_id()

@@ -22,14 +22,13 @@ from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.connections.shared.session_manager import Numbered, SessionManager
 from raftcache.client.connections.shared.threads import allocate_lock, get_ident
 from raftcache.client.connections.shared.transport import DIRECT_WAIT_MS, Work, run_blocking
-from raftcache.client.requests import wire_format
+from raftcache.client.requests import maps, wire_format
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.members import MEMBERS_ID
 from raftcache.client.requests.response_times import work_ms
 from raftcache.client.requests.routing import Kind, Routing
 from raftcache.client.requests.sessions import AllocatedNumbers
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.client.requests.wire_format import Fields
 from raftcache.errors import OutcomeUnknown, Timeout, Unreachable
 
 from .transport import CLOSED_IN_FLIGHT, BlockingTransport, FirstRequest, Interrupted
@@ -89,7 +88,7 @@ class Driver:
         self._is_closed = False
         self._closing = allocate_lock()
 
-    def send(self, spec: RequestSpec[Any], deadline_ms: float) -> Fields | None:
+    def send(self, spec: RequestSpec[Any], deadline_ms: float) -> maps.Result | None:
         """Send one call and return its successful reply. None: nothing was sent."""
         if self._is_active:  # a signal handler or a destructor calls in the middle of another call
             return None
@@ -171,7 +170,7 @@ class Driver:
                 routing.response_times.learn(taken_ms - work if taken_ms > work else 0.0)
         return is_sent
 
-    def _number(self, attempt: _Attempt, fields: Fields) -> Numbered | None:
+    def _number(self, attempt: _Attempt, fields: maps.Operation) -> Numbered | None:
         attempt.numbers = self._spare_numbers or AllocatedNumbers()
         self._spare_numbers = None
         attempt.numbered = self._sessions.try_number(fields, attempt.numbers)
@@ -201,7 +200,9 @@ class Driver:
                 attempt.strays += 1
         return False
 
-    def _continue(self, attempt: _Attempt, spec: RequestSpec[Any], deadline_ms: float) -> Fields:
+    def _continue(
+        self, attempt: _Attempt, spec: RequestSpec[Any], deadline_ms: float
+    ) -> maps.Result:
         if not attempt.claim("worker"):
             raise Interrupted
         numbered, attempt.numbered = attempt.numbered, None

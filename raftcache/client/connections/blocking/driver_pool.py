@@ -14,10 +14,10 @@ from typing import Any, Final, TypeVar
 from raftcache.client.connections.shared.session_manager import Cleanup, SessionManager
 from raftcache.client.connections.shared.threads import get_ident, new_poll, uses_gevent
 from raftcache.client.connections.shared.transport import Work, run_blocking
+from raftcache.client.requests import maps
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.routing import Routing
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.client.requests.wire_format import Fields
 
 from .direct_calls import Driver
 from .transport import Interrupted
@@ -69,7 +69,7 @@ class DriverPool:
             if driver is not self._main:
                 self._idle.append(driver)
 
-    def send(self, spec: RequestSpec[Any], deadline_ms: float) -> Fields:
+    def send(self, spec: RequestSpec[Any], deadline_ms: float) -> maps.Result:
         """Send one call and return its successful reply. It raises the same as :meth:`do`."""
         driver, is_direct = self._driver()
         try:

@@ -15,9 +15,9 @@ from raftcache.client.connections.shared.session_manager import Numbered, Sessio
 from raftcache.client.connections.shared.session_renewal import renew
 from raftcache.client.connections.shared.threads import allocate_lock, sleep, start
 from raftcache.client.connections.shared.transport import Transport, run_blocking
+from raftcache.client.requests import maps
 from raftcache.client.requests.listeners import Notifications, logger
 from raftcache.client.requests.sessions import AllocatedNumbers, Listener, Session, State
-from raftcache.client.requests.wire_format import Fields
 from raftcache.errors import RequestError
 
 from .background_transport import BackgroundTransport
@@ -62,7 +62,7 @@ class BlockingSessionManager(SessionManager):
         """Those of them whose thread could not be started yet."""
         self._start_guard = Guard("starting the thread of a listener")
 
-    def try_number(self, fields: Fields, numbers: AllocatedNumbers) -> Numbered | None:
+    def try_number(self, fields: maps.Operation, numbers: AllocatedNumbers) -> Numbered | None:
         """Number a write without a lock. None: it needs a session, time, or the lock (no GIL)."""
         return SessionManager.try_number(self, fields, numbers) if _has_gil() else None
 

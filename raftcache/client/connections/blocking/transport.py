@@ -20,10 +20,9 @@ from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.connections.shared.descriptors import reason_of
 from raftcache.client.connections.shared.threads import sleep
 from raftcache.client.connections.shared.zmq_context import ZmqContext
-from raftcache.client.requests import routing, specs, wire_format
+from raftcache.client.requests import maps, routing, specs, wire_format
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.members import MEMBERS_ID
-from raftcache.client.requests.wire_format import Fields
 from raftcache.errors import OutcomeUnknown
 
 CHECK_MS = 200
@@ -45,7 +44,7 @@ class FirstRequest(msgspec.Struct):
     id: int = 0
     sent_ms: float = 0
     connection: Connection | None = None
-    reply: Fields | None = None
+    reply: maps.Result | None = None
     strays: int = 0
 
 
@@ -67,7 +66,7 @@ class BlockingTransport:
         self.next_id = itertools.count(1).__next__
         self._connections: dict[str, Connection] = {}
         """Those that nobody is using."""
-        self._unanswered: dict[int, Connection] = {}
+        self._unanswered: dict[int | str, Connection] = {}
         """The connections of unanswered requests of the current call, by request id. They are
         closed at its end, so that nothing is sent or answered late."""
         self._strays = 0
@@ -75,8 +74,12 @@ class BlockingTransport:
         self._context = ZmqContext()
 
     async def perform(
-        self, call: routing.RoutedCall, op: str, fields: Fields, first: FirstRequest | None = None
-    ) -> Fields:
+        self,
+        call: routing.RoutedCall,
+        op: str,
+        fields: maps.Operation,
+        first: FirstRequest | None = None,
+    ) -> maps.Result:
         """Do the same as :meth:`send`, for the coroutines that both clients share."""
         return self.send(call, op, fields, first)
 
@@ -86,8 +89,12 @@ class BlockingTransport:
         self.check_cancelled()
 
     def send(
-        self, call: routing.RoutedCall, op: str, fields: Fields, first: FirstRequest | None = None
-    ) -> Fields:
+        self,
+        call: routing.RoutedCall,
+        op: str,
+        fields: maps.Operation,
+        first: FirstRequest | None = None,
+    ) -> maps.Result:
         """Send one call, or continue it after ``first``, and return its successful reply.
 
         Raises:
@@ -147,7 +154,7 @@ class BlockingTransport:
         """Return a file descriptor that ends every wait at once when it becomes readable."""
         return None
 
-    def _resume(self, call: routing.RoutedCall, first: FirstRequest) -> Fields | None:
+    def _resume(self, call: routing.RoutedCall, first: FirstRequest) -> maps.Result | None:
         """Handle a request that is already sent. Return the reply if it completes the call."""
         connection = first.connection
         assert connection is not None, "it was sent"
@@ -159,8 +166,8 @@ class BlockingTransport:
         return first.reply if self._settle(call, first.id, specs.outcome_of(first.reply)) else None
 
     def _ask(
-        self, call: routing.RoutedCall, step: routing.Send, op: str, fields: Fields
-    ) -> Fields | None:
+        self, call: routing.RoutedCall, step: routing.Send, op: str, fields: maps.Operation
+    ) -> maps.Result | None:
         """Send one request. Return the reply if it completes the call."""
         request_id = fields.get("id", self.next_id())  # in `member_add`, the name of the member
         request = wire_format.encode_request(
@@ -195,7 +202,7 @@ class BlockingTransport:
 
     def _check_cluster_id(
         self, call: routing.RoutedCall, connection: Connection, step: routing.Send
-    ) -> Fields | None:
+    ) -> maps.Result | None:
         """Ask a node for its cluster id. Unless it is the right one, settle the step as not sent.
 
         Returns:
@@ -232,7 +239,7 @@ class BlockingTransport:
 
     def _await_connection(
         self, call: routing.RoutedCall, connection: Connection, by_ms: float
-    ) -> Fields | None:
+    ) -> maps.Result | None:
         """Wait until a connection is ready. An earlier request may be answered meanwhile."""
         while (left_ms := _left_ms(by_ms)) > 0:
             pause_ms = connection.resolve() or CHECK_MS
@@ -257,7 +264,7 @@ class BlockingTransport:
 
     def _listen(
         self, call: routing.RoutedCall, by_ms: float, current: Connection | None = None
-    ) -> Fields | None:
+    ) -> maps.Result | None:
         """Wait for a reply to any request of this call. None: it is time for the next step.
 
         ``current`` has the request of this step. A pause has none.
@@ -277,7 +284,7 @@ class BlockingTransport:
             call.settle(now_ms(), routing.NoAnswer(self._strays), current.endpoint)
         return None
 
-    def _take_replies(self, call: routing.RoutedCall) -> Fields | None:
+    def _take_replies(self, call: routing.RoutedCall) -> maps.Result | None:
         """Return the reply that completes the call, if any."""
         for request_id, connection in list(self._unanswered.items()):
             outcome, reply = self._take_reply(connection, request_id)
@@ -286,8 +293,8 @@ class BlockingTransport:
         return None
 
     def _take_reply(
-        self, connection: Connection, request_id: int
-    ) -> tuple[routing.Outcome | None, Fields]:
+        self, connection: Connection, request_id: int | str
+    ) -> tuple[routing.Outcome | None, maps.Result]:
         """Return the outcome of a request, if known, and its reply."""
         # Check this first: frames that arrived before the end of the connection must still be read.
         ended = connection.has_ended()
@@ -301,7 +308,9 @@ class BlockingTransport:
                 self._strays += 1
         return (routing.ConnectionLost() if ended else None), {}
 
-    def _settle(self, call: routing.RoutedCall, request_id: int, outcome: routing.Outcome) -> bool:
+    def _settle(
+        self, call: routing.RoutedCall, request_id: int | str, outcome: routing.Outcome
+    ) -> bool:
         """Process a reply or the end of a connection; return whether the call is complete."""
         connection = self._unanswered.pop(request_id)
         self.last_endpoint = connection.endpoint

@@ -10,10 +10,11 @@ import msgspec
 from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.connections.shared.session_manager import NO_CHANGE
 from raftcache.client.connections.shared.transport import run_blocking
+from raftcache.client.requests import maps
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.routing import RoutedCall, Routing
 from raftcache.client.requests.specs import PROBE
-from raftcache.client.requests.wire_format import Fields, error_of
+from raftcache.client.requests.wire_format import error_of
 from raftcache.errors import NO_ANSWER, RequestError
 
 from .session import BlockingSessionManager
@@ -67,7 +68,7 @@ class WriteSender:
         )
 
     def send(
-        self, ops: Sequence[Fields], timeout_ms: float, *, in_last_session: bool = False
+        self, ops: Sequence[maps.Operation], timeout_ms: float, *, in_last_session: bool = False
     ) -> list[RequestError | None]:
         """Send a batch, and return each operation's error or None. An empty batch is a probe.
 

@@ -3,6 +3,7 @@
 from contextlib import suppress
 from typing import Final
 
+from raftcache.client.requests import maps
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.routing import Kind, RoutedCall
 from raftcache.client.requests.sessions import BoundKey, Session
@@ -39,7 +40,7 @@ async def _find_deleted(transport: Transport, keys: list[BoundKey], deadline_ms:
     most = OPERATIONS_MAX
     while part := keys[:most]:
         # A `get` would return the value, and count as a hit.
-        ops = [
+        ops: list[maps.Operation] = [
             {"op": "range", "prefix": bound.key, "limit": 1, "keys_only": True} for bound in part
         ]
         call = RoutedCall(transport.routing, Kind.READ, deadline_ms)

@@ -8,8 +8,8 @@ and needs no event loop (:func:`run_blocking`).
 from collections.abc import Callable, Coroutine
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
+from raftcache.client.requests import maps
 from raftcache.client.requests.routing import RoutedCall, Routing
-from raftcache.client.requests.wire_format import Fields
 
 T = TypeVar("T")
 
@@ -23,7 +23,9 @@ class Transport(Protocol):
 
     routing: Routing
 
-    async def perform(self, call: RoutedCall, op: str, fields: Fields, first: Any = None) -> Fields:
+    async def perform(
+        self, call: RoutedCall, op: str, fields: maps.Operation, first: Any = None
+    ) -> maps.Result:
         """Send one call, or continue it after its ``first`` request, and return its reply."""
 
     async def sleep(self, seconds: float) -> None:

@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from raftcache.client import AsyncClient, raw
-from raftcache.client.raw import Deliver, Fields, Kind, OneWrite
+from raftcache.client.raw import Deliver, Kind, OneWrite, Operation, Result
 from raftcache.errors import (
     InternalError,
     OverQuota,
@@ -39,6 +39,7 @@ from raftcache.gateway.redis.commands.effects import (
     only_sets,
     prefixes_of,
     uses_request_budget,
+    without,
     work_of,
 )
 from raftcache.gateway.redis.jobs.job_writes import JobWrites
@@ -82,7 +83,7 @@ COMMON_LANES: Final = {
 _READ, _MUTATION = Kind.READ, Kind.MUTATION
 
 
-def lane_of(operations: list[Fields]) -> Lane:
+def lane_of(operations: list[Operation]) -> Lane:
     """Classify operations as reads, writes, pops, or operations that need a separate request."""
     if len(operations) == 1 and (lane := COMMON_LANES.get(operations[0]["op"])):
         return lane
@@ -93,7 +94,7 @@ def lane_of(operations: list[Fields]) -> Lane:
     return Lane.ALONE if any(map(uses_request_budget, flattened(operations))) else _WRITES
 
 
-def _resolve(future: asyncio.Future[list[Fields]], outcome: Outcome) -> None:
+def _resolve(future: asyncio.Future[list[Result]], outcome: Outcome) -> None:
     if future.cancelled():
         return
     if isinstance(outcome, list):
@@ -102,7 +103,7 @@ def _resolve(future: asyncio.Future[list[Fields]], outcome: Outcome) -> None:
         future.set_exception(outcome)
 
 
-def _has_absolute_expiry(op: str, fields: Fields) -> bool:
+def _has_absolute_expiry(op: str, fields: Operation) -> bool:
     """Return whether a write has a time to live that gets shorter while it waits.
 
     The chunks of a large transaction have none: their times count from its begin.
@@ -110,7 +111,7 @@ def _has_absolute_expiry(op: str, fields: Fields) -> bool:
     return op != TRANSACTION_OP and has_absolute_expiry(fields.get("do") or fields.get("ops", ()))
 
 
-def _counted_from_now(fields: Fields) -> Fields:
+def _counted_from_now(fields: Operation) -> Operation:
     """Return a group or batch whose absolute expiry times count from the present."""
     if "ops" in fields:
         return fields | {"ops": OneWrite(counted_from(unix_ms(), {"do": fields["ops"]})["do"])}
@@ -173,7 +174,7 @@ class Backend:
 
     def submit(
         self,
-        operations: list[Fields],
+        operations: list[Operation],
         lane: Lane,
         size: int,
         deliver: Callable[[Outcome], None],
@@ -207,7 +208,7 @@ class Backend:
             self.start(self._retry(entry, outcome))
 
     async def _retry(self, entry: Entry, failure: RequestError) -> None:
-        def attempt() -> asyncio.Future[list[Fields]]:
+        def attempt() -> asyncio.Future[list[Result]]:
             future = self._loop.create_future()
             self._attempt(replace(entry, deliver=partial(_resolve, future)))
             return future
@@ -237,7 +238,7 @@ class Backend:
             entry.context.deadline.renew()
             self._enqueue(entry)
 
-    def _blocking(self, operations: list[Fields], context: CommandContext) -> list[Reservation]:
+    def _blocking(self, operations: list[Operation], context: CommandContext) -> list[Reservation]:
         if not (self.reservations or self.locks):
             return []
         return self.reservations.blocking(operations, context) + self.locks.blocking(operations)
@@ -247,7 +248,9 @@ class Backend:
         holders = (*self.locks.values(), *self.reservations.values())
         return bool(holders) and any(key.startswith(holder.prefixes) for holder in holders)
 
-    async def wait_until_writable(self, operations: list[Fields], context: CommandContext) -> None:
+    async def wait_until_writable(
+        self, operations: list[Operation], context: CommandContext
+    ) -> None:
         """Wait for the reservations and the known locks that delay these writes.
 
         Raises:
@@ -259,11 +262,11 @@ class Backend:
         self, prefixes: tuple[bytes, ...], context: CommandContext
     ) -> None:
         """Like :meth:`wait_until_writable`, for all keys of the databases with these prefixes."""
-        flushes = [{"op": "delete_range", "prefix": prefix} for prefix in prefixes]
+        flushes: list[Operation] = [{"op": "delete_range", "prefix": prefix} for prefix in prefixes]
         await self.wait_until_writable(flushes, context)
 
     async def _wait_for(
-        self, earlier: list[Reservation], operations: list[Fields], context: CommandContext
+        self, earlier: list[Reservation], operations: list[Operation], context: CommandContext
     ) -> None:
         """Wait until earlier chunked commands have written the keys, and their locks have ended."""
         if not (earlier or self.locks):
@@ -276,7 +279,7 @@ class Backend:
             raise MustWaitError("a large transaction or command has the keys") from None
 
     async def _wait_for_release(
-        self, earlier: list[Reservation], operations: list[Fields], context: CommandContext
+        self, earlier: list[Reservation], operations: list[Operation], context: CommandContext
     ) -> None:
         queued_at = monotonic()
         for reservation in earlier:
@@ -291,8 +294,7 @@ class Backend:
 
     async def _list_locks(self) -> list[int]:
         reply = await self.send(TRANSACTION_OP, {"step": "locks"}, self.new_context(), writes=False)
-        databases: list[int] = reply["databases"]
-        return databases
+        return reply["databases"]
 
     def _enqueue(self, entry: Entry) -> None:
         batching_delay = self._batching_delay
@@ -316,8 +318,8 @@ class Backend:
             queue.flush_if_enough()
 
     def results_of(
-        self, operations: list[Fields], lane: Lane, size: int, context: CommandContext
-    ) -> asyncio.Future[list[Fields]]:
+        self, operations: list[Operation], lane: Lane, size: int, context: CommandContext
+    ) -> asyncio.Future[list[Result]]:
         """Like :meth:`submit`, with a future for the results or for the ``RequestError``."""
         future = self._loop.create_future()
         context.deadline.begin_request()
@@ -327,8 +329,8 @@ class Backend:
         return future
 
     async def execute(
-        self, operations: list[Fields], context: CommandContext, lane: Lane | None = None
-    ) -> list[Fields]:
+        self, operations: list[Operation], context: CommandContext, lane: Lane | None = None
+    ) -> list[Result]:
         """Execute operations in order and atomically; return their results.
 
         Raises:
@@ -337,7 +339,9 @@ class Backend:
         size = len(msgspec.msgpack.encode(operations))
         return await self.results_of(operations, lane or lane_of(operations), size, context)
 
-    async def execute_with_next_write(self, writes: list[Fields], seconds: float) -> list[Fields]:
+    async def execute_with_next_write(
+        self, writes: list[Operation], seconds: float
+    ) -> list[Result]:
         """Send background writes together with the next client write, or after ``seconds``.
 
         The written keys must be outside the Redis databases.
@@ -345,7 +349,7 @@ class Backend:
         Raises:
             RequestError: The request has failed as a whole.
         """
-        future: asyncio.Future[list[Fields]] = self._loop.create_future()
+        future: asyncio.Future[list[Result]] = self._loop.create_future()
         size = len(msgspec.msgpack.encode(writes))
         deliver = partial(_resolve, future)
         entry = Entry(writes, len(writes), size, deliver, self.new_context(), False, _WRITES)
@@ -353,8 +357,8 @@ class Backend:
         return await future
 
     async def execute_large(
-        self, operations: list[Fields], context: CommandContext
-    ) -> list[Fields]:
+        self, operations: list[Operation], context: CommandContext
+    ) -> list[Result]:
         """Like :meth:`execute`, but send a long list of operations in a separate request."""
         count = count_operations(operations)
         # A batch of only `set` runs twice as fast, but only the write queue may send it.
@@ -367,21 +371,20 @@ class Backend:
                 " was done; send fewer keys or commands at once, or a pipeline without MULTI"
             )
         reply = await self.request({"op": "group", "do": operations}, context)
-        results: list[Fields] = reply["results"]
-        return results
+        return reply["results"]
 
-    async def request(self, operation: Fields, context: CommandContext) -> Fields:
+    async def request(self, operation: Operation, context: CommandContext) -> Result:
         """Send an operation as a request of its own, and return the reply.
 
         Raises:
             RequestError: The request has failed.
         """
         writes = has_writes([operation])
-        fields = {name: value for name, value in operation.items() if name != "op"}
+        fields = without(operation, "op")
         is_large = writes and work_of(operation) > BATCH_OPS_MAX
         slots = self._large_groups[bool(context.callers)]
 
-        async def attempt() -> Fields:
+        async def attempt() -> Result:
             earlier = self.reservations.blocking([operation], context)
             while True:
                 await self._wait_for(earlier, [operation], context)
@@ -403,8 +406,8 @@ class Backend:
         return reply
 
     async def send(
-        self, op: str, fields: Fields, context: CommandContext, *, writes: bool
-    ) -> Fields:
+        self, op: str, fields: Operation, context: CommandContext, *, writes: bool
+    ) -> Result:
         """Send a request immediately, and return its reply.
 
         If a write waits through outages, its deadline is extended to learn whether it was applied.
@@ -440,8 +443,8 @@ class Backend:
         raise self.quorum.report_not_sent()
 
     def _send_once(
-        self, op: str, fields: Fields, context: CommandContext, seconds: float, *, writes: bool
-    ) -> Awaitable[Fields]:
+        self, op: str, fields: Operation, context: CommandContext, seconds: float, *, writes: bool
+    ) -> Awaitable[Result]:
         expires = writes and _has_absolute_expiry(op, fields)
         may_extend = writes and context.waits.for_quorum
         return raw.request(
@@ -455,7 +458,7 @@ class Backend:
         )
 
     def send_now(
-        self, op: str, fields: Fields, context: CommandContext, deliver: Deliver, *, writes: bool
+        self, op: str, fields: Operation, context: CommandContext, deliver: Deliver, *, writes: bool
     ) -> bool:
         """Send a request without a task, if that is possible; return whether it was sent."""
         if writes and _has_absolute_expiry(op, fields):  # Only `send` subtracts the wait.

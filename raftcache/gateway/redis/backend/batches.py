@@ -6,7 +6,7 @@ from itertools import accumulate, chain, repeat
 from operator import itemgetter
 from typing import Final, TypeAlias
 
-from raftcache.client.raw import Fields, OneWrite
+from raftcache.client.raw import OneWrite, Operation, Result
 from raftcache.errors import (
     BadRequest,
     NoSpace,
@@ -32,35 +32,35 @@ Each member may rewrite different pages, so the size of a request is no measure 
 MEMBERS_PER_SEARCH: Final = 50
 """The assumed cost of searching a list, in members. The gateway does not know its length."""
 
-Outcome: TypeAlias = list[Fields] | RequestError
+Outcome: TypeAlias = list[Result] | RequestError
 
 _READS_IN_BATCHES: Final = frozenset({"get"})
 _WRITES_IN_BATCHES: Final = frozenset({"set", "delete", "incr"})
 """Requests with only these operations are batches. They are faster than groups, and also work in a
 new cluster that has not raised its version of commands yet."""
-_DONE: Final = {"ok": True}
-_RESULT_LOST: Final = {
+_DONE: Final[Result] = {"ok": True}
+_RESULT_LOST: Final[Result] = {
     "ok": False,
     "error": OutcomeUnknown.code,
     "applied": "yes",
     "message": "its result is no longer stored: read the key again",
 }
-_NO_VALUE: Final = {"ok": True, "found": False, "value": None}
+_NO_VALUE: Final[Result] = {"ok": True, "found": False, "value": None}
 _KEY: Final = itemgetter("key")
 _NAME: Final = itemgetter("op")
 
 
-def count_members(operations: list[Fields]) -> int:
-    """Count the members that operations name or pop. For speed, there is no loop in Python."""
-    actions = list(filter(None, map(dict.get, operations, repeat("action"))))
+def count_members(operations: list[Operation]) -> int:
+    """Count the members that operations name or pop."""
+    actions = [operation["action"] for operation in operations if "action" in operation]
     named = sum(map(len, map(getattr, actions, repeat("members"), repeat(()))))
     popped = sum(map(getattr, actions, repeat("count"), repeat(0)))
     searches = sum(map(SEARCHES.__contains__, map(type, actions)))
-    nested = list(chain.from_iterable(filter(None, map(dict.get, operations, repeat("do")))))
+    nested = [part for operation in operations if "do" in operation for part in operation["do"]]
     return named + popped + MEMBERS_PER_SEARCH * searches + (count_members(nested) if nested else 0)
 
 
-def count_sharing(commands: Iterable[list[Fields]]) -> int:
+def count_sharing(commands: Iterable[list[Operation]]) -> int:
     """Return how many leading commands fit within ``MEMBERS_MAX``, but at least one."""
     parts = list(commands)
     if count_members(list(chain.from_iterable(parts))) <= MEMBERS_MAX:
@@ -69,8 +69,8 @@ def count_sharing(commands: Iterable[list[Fields]]) -> int:
 
 
 def request_of(
-    operations: list[Fields], *, writes: bool, may_end_early: bool = False
-) -> tuple[str, Fields]:
+    operations: list[Operation], *, writes: bool, may_end_early: bool = False
+) -> tuple[str, Operation]:
     """Return the name and the fields of a request that executes operations in order."""
     first = operations[0]
     # A lone read is faster without a batch.
@@ -83,7 +83,7 @@ def request_of(
     return "group", {"do": operations}
 
 
-def request_of_values(operations: list[Fields]) -> Fields | None:
+def request_of_values(operations: list[Operation]) -> Operation | None:
     """Merge several ``get`` operations into the fields of one ``get_many`` request.
 
     Return None for any other list of operations.
@@ -93,32 +93,38 @@ def request_of_values(operations: list[Fields]) -> Fields | None:
     return None
 
 
-def results_of(op: str, reply: Fields) -> list[Fields]:
+def results_of(op: str, reply: Result) -> list[Result]:
     """Extract the result of each operation from the reply to a batched request."""
     if op == "get_many":
-        found = [
+        found: list[Result] = [
             _NO_VALUE if value is None else {"ok": True, "found": True, "value": value}
             for value in reply["strings"]
         ]
         for error in reply["errors"]:
             found[error["position"]] = error
         return found
-    results: list[Fields] = reply.get("results") or [reply]
-    return results
+    return reply.get("results") or [reply]
 
 
-def outcome_after(error: RequestError, op: str, operations: list[Fields]) -> Outcome:
+def outcome_after(error: RequestError, op: str, operations: list[Operation]) -> Outcome:
     """Return the outcome of a batched request that has failed."""
     if op == "get" and isinstance(error, WrongType):
         message = error.message.removeprefix(f"{error.code}: ")
-        fields = {"error": error.code, "message": message, "applied": error.applied}
-        return [{"ok": False, **fields, **error.extra}]
+        failure: Result = {
+            "ok": False,
+            "error": error.code,
+            "message": message,
+            "applied": error.applied,
+        }
+        if "type" in error.extra:
+            failure["type"] = error.extra["type"]
+        return [failure]
     if op == "batch" and error.applied == "yes":  # After a failover.
         return list(map(_in_place_of_result, operations))
     return error
 
 
-def _in_place_of_result(operation: Fields) -> Fields:
+def _in_place_of_result(operation: Operation) -> Result:
     """Return a substitute for a result that the reply cache has not kept.
 
     The outcome of a conditional write is then unknown.
@@ -128,7 +134,7 @@ def _in_place_of_result(operation: Fields) -> Fields:
     return _DONE if operation["op"] == "set" else _RESULT_LOST
 
 
-def count_executed(results: list[Fields]) -> int:
+def count_executed(results: list[Result]) -> int:
     """Return how many operations of a batch ran before the first ``results_full`` error."""
     errors = [result.get("error") for result in results]
     return errors.index(ResultsFull.code) if ResultsFull.code in errors else len(errors)

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from raftcache.client.raw import Deliver, Fields, QueueLimits, RequestQueue
+from raftcache.client.raw import Deliver, Operation, QueueLimits, RequestQueue, Result
 from raftcache.errors import RequestError, ResultsFull
 from raftcache.gateway.redis.commands.effects import databases_of, is_pop, is_truncated
 from raftcache.limits import BATCH_OPS_MAX
@@ -65,7 +65,7 @@ class Lane(enum.Enum):
 class Entry(msgspec.Struct, gc=False):
     """Operations that are executed in order and atomically."""
 
-    operations: list[Fields]
+    operations: list[Operation]
     count: int
     size: int
     deliver: Callable[[Outcome], None]
@@ -86,13 +86,13 @@ class Sender(Protocol):
     quorum: Quorum
 
     def send_now(
-        self, op: str, fields: Fields, context: CommandContext, deliver: Deliver, *, writes: bool
+        self, op: str, fields: Operation, context: CommandContext, deliver: Deliver, *, writes: bool
     ) -> bool:
         """Send a request without a task, if that is possible; return whether it was sent."""
 
     async def send(
-        self, op: str, fields: Fields, context: CommandContext, *, writes: bool
-    ) -> Fields:
+        self, op: str, fields: Operation, context: CommandContext, *, writes: bool
+    ) -> Result:
         """Send a request, and return its reply."""
 
     def note_job_reserve(self, error: RequestError) -> bool:
@@ -217,7 +217,7 @@ class CommandQueue(RequestQueue[Entry]):
         self._loop.call_soon(entry.deliver, self._sender.quorum.report_not_sent())
         return True
 
-    def _request_of(self, batch: list[Entry]) -> tuple[str, Fields]:
+    def _request_of(self, batch: list[Entry]) -> tuple[str, Operation]:
         operations = batch[0].operations if len(batch) == 1 else _operations_of(batch)
         if len(operations) > 1 and not self._writes:
             fields = batches.request_of_values(operations)
@@ -244,7 +244,7 @@ class CommandQueue(RequestQueue[Entry]):
         end: asyncio.Future[None],
         op: str,
         sent: float,
-        reply: Fields | BaseException,
+        reply: Result | BaseException,
     ) -> None:
         if (batch := self._in_flight.pop(end, None)) is None:
             return
@@ -288,7 +288,7 @@ class CommandQueue(RequestQueue[Entry]):
             for entry in batch:
                 entry.deliver(error)
 
-    def _distribute(self, batch: list[Entry], op: str, reply: Fields, sent: float) -> None:
+    def _distribute(self, batch: list[Entry], op: str, reply: Result, sent: float) -> None:
         """Deliver the results in a reply. If the reply is malformed, each entry gets an error.
 
         Reads and pops are retried if earlier entries have filled the reply.
@@ -345,7 +345,7 @@ class CommandQueue(RequestQueue[Entry]):
                 entry.deadline_ms = entry.context.deadline.expires_at * 1_000
         self._waiting = deque(first + last)
 
-    def _must_retry(self, entry: Entry, results: list[Fields]) -> bool:
+    def _must_retry(self, entry: Entry, results: list[Result]) -> bool:
         is_unchanged = not self._writes or is_pop(entry.operations[0])  # A pop is alone.
         return is_unchanged and is_truncated(results)
 
@@ -359,8 +359,8 @@ def _context_of(batch: list[Entry]) -> CommandContext:
     return CommandContext.shared([entry.context for entry in batch])
 
 
-def _operations_of(batch: list[Entry]) -> list[Fields]:
-    operations: list[Fields] = []
+def _operations_of(batch: list[Entry]) -> list[Operation]:
+    operations: list[Operation] = []
     for entry in batch:
         operations += entry.operations
     return operations

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine
 from time import monotonic
 from typing import Any, Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.errors import DefiniteError, Overloaded, RequestError
 from raftcache.gateway.redis.commands.databases import PREFIXES
 
@@ -55,7 +55,7 @@ class DatabaseLocks(dict[int, Reservation]):
         self._paused_until = [-math.inf] * len(PREFIXES)
         self._is_in_series = [False] * len(PREFIXES)
 
-    def blocking(self, operations: list[Fields]) -> list[Reservation]:
+    def blocking(self, operations: list[Operation]) -> list[Reservation]:
         """Return the locks that operations have to wait for."""
         return covering(list(self.values()), operations)
 

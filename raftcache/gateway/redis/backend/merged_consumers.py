@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import TooLarge
 from raftcache.store.collections.actions import ELEMENTS_MAX, Acknowledge, Deliver
 
@@ -18,7 +18,7 @@ ENTRIES_MAX: Final = 100
 """A command for more entries gains little, and is not merged."""
 _COMMANDS_MAX: Final = ELEMENTS_MAX // ENTRIES_MAX
 _MERGEABLE: Final = frozenset({Acknowledge, Deliver})
-_NOT_SERVED: Final = {
+_NOT_SERVED: Final[Result] = {
     "ok": False,
     "error": TooLarge.code,
     "message": "other consumers have filled the reply: nothing was changed",
@@ -26,9 +26,9 @@ _NOT_SERVED: Final = {
 """The queue retries a pop with this result."""
 
 
-def may_merge(operations: list[Fields]) -> bool:
+def may_merge(operations: list[Operation]) -> bool:
     """Return whether any operation belongs to a consumer. For speed, no loop is in Python."""
-    return not _MERGEABLE.isdisjoint(map(type, map(dict.get, operations, repeat("action"))))
+    return not _MERGEABLE.isdisjoint([type(op["action"]) for op in operations if "action" in op])
 
 
 class MergedConsumers:
@@ -37,7 +37,7 @@ class MergedConsumers:
     A command moves only ahead of other consumers' commands, which are concurrent with it.
     """
 
-    def __init__(self, commands: Sequence[list[Fields]]) -> None:
+    def __init__(self, commands: Sequence[list[Operation]]) -> None:
         self._commands = commands
         self._merges: list[list[int]] = []
         """The positions of the commands that are merged, in the order of the request."""
@@ -53,7 +53,7 @@ class MergedConsumers:
                 joinable[kind] = [position]
                 self._merges.append(joinable[kind])
 
-    def operations(self) -> list[Fields]:
+    def operations(self) -> list[Operation]:
         """Return the operations to send."""
         operations = []
         for positions in self._merges:
@@ -64,9 +64,9 @@ class MergedConsumers:
                 operations.append(first[0] | {"action": _merged(self._actions(positions))})
         return operations
 
-    def split(self, results: list[Fields]) -> list[Fields]:
+    def split(self, results: list[Result]) -> list[Result]:
         """Return a result for each operation of the commands, in their original order."""
-        own: dict[int, list[Fields]] = {}
+        own: dict[int, list[Result]] = {}
         rest = iter(results)
         for positions in self._merges:
             if len(positions) == 1:
@@ -80,7 +80,7 @@ class MergedConsumers:
         return [self._commands[position][0]["action"] for position in positions]
 
 
-def _kind_of(operations: list[Fields]) -> Hashable:
+def _kind_of(operations: list[Operation]) -> Hashable:
     """Return what commands must have in common to be merged, or None if this command can't be."""
     if len(operations) != 1 or "quiet" in operations[0]:
         return None
@@ -101,14 +101,14 @@ def _merged(actions: list[Any]) -> Any:
     return replace(first, limit=first.limit * len(actions), others=others)
 
 
-def _split(actions: list[Any], result: Fields) -> Iterator[Fields]:
+def _split(actions: list[Any], result: Result) -> Iterator[Result]:
     if not result["ok"] or result["unmet"]:
         return repeat(result, len(actions))
     split = _acknowledgements if type(actions[0]) is Acknowledge else _deliveries
     return split(actions, result)
 
 
-def _acknowledgements(actions: list[Any], result: Fields) -> Iterator[Fields]:
+def _acknowledgements(actions: list[Any], result: Result) -> Iterator[Result]:
     missing = set(result["numbers"])
     end = 0
     for action in actions:
@@ -116,7 +116,7 @@ def _acknowledgements(actions: list[Any], result: Fields) -> Iterator[Fields]:
         yield result | {"count": end - start - len(missing.intersection(range(start, end)))}
 
 
-def _deliveries(actions: list[Any], result: Fields) -> Iterator[Fields]:
+def _deliveries(actions: list[Any], result: Result) -> Iterator[Result]:
     share = actions[0].limit
     for start in range(0, share * len(actions), share):
         ids, values = (result[name][start : start + share] for name in ("members", "values"))

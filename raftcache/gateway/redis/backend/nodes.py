@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from raftcache.client import AsyncClient, raw
-from raftcache.client.raw import Fields, Kind, ask_node
+from raftcache.client.raw import Kind, NodeRequest, Result, ask_node
 from raftcache.common.formats.redis_state import RedisState
 from raftcache.errors import Forbidden, RequestError, Unreachable
 from raftcache.gateway.redis.commands.job_databases import JobDatabases
@@ -34,15 +34,15 @@ class _Broadcast:
     """A request for several nodes, and their replies so far."""
 
     op: str
-    fields: Fields
+    fields: NodeRequest
     deadline: float
     replies_wanted: float
-    replies: dict[str, Fields] = field(default_factory=dict)
+    replies: dict[str, Result] = field(default_factory=dict)
     """The replies by node, because several endpoints may lead to the same node."""
     has_answer: bool = False
     """Whether a node has replied, or has refused the request."""
 
-    def add(self, reply: Fields | RequestError) -> None:
+    def add(self, reply: Result | RequestError) -> None:
         if isinstance(reply, dict):
             self.replies[reply["node"]] = reply
         elif isinstance(reply, Forbidden):
@@ -86,7 +86,7 @@ class Nodes:
         """The maximum payload of a report to a node, or of an update for other gateways."""
         return min(self.backend.request_bytes, GATEWAY_MESSAGE_BYTES_MAX) - _ENVELOPE_BYTES
 
-    async def ask_leader(self, op: str, fields: Fields, wait_ms: int | None = None) -> Fields:
+    async def ask_leader(self, op: str, fields: NodeRequest, wait_ms: int | None = None) -> Result:
         """Send a request in the gateway's name, to the leader if it is known; return the reply.
 
         Raises:
@@ -99,8 +99,8 @@ class Nodes:
         return await raw.long_poll(self._client, op, fields, wait_ms, seconds)
 
     async def ask(
-        self, op: str, fields: Fields, context: CommandContext, *, of_all: bool = False
-    ) -> list[Fields]:
+        self, op: str, fields: NodeRequest, context: CommandContext, *, of_all: bool = False
+    ) -> list[Result]:
         """Return the replies of a majority, or of all nodes if ``of_all`` is set.
 
         There are fewer replies if some nodes do not answer.
@@ -109,7 +109,7 @@ class Nodes:
             ReplyError: No node has answered, or the role of the gateway is too low.
         """
 
-        async def attempt() -> list[Fields]:
+        async def attempt() -> list[Result]:
             replies = await self.try_to_ask(op, fields, of_all=of_all)
             if replies is None:
                 self.backend.quorum.report_unanswered()
@@ -119,8 +119,8 @@ class Nodes:
         return await self.backend.quorum.retry(attempt, context)
 
     async def try_to_ask(
-        self, op: str, fields: Fields, *, of_all: bool = False, is_urgent: bool = False
-    ) -> list[Fields] | None:
+        self, op: str, fields: NodeRequest, *, of_all: bool = False, is_urgent: bool = False
+    ) -> list[Result] | None:
         """Like :meth:`ask`, but return None on a timeout. ``is_urgent`` shortens the timeout."""
         now = time.monotonic()
         deadline = now + (GRACE_SECONDS if is_urgent else self.backend.seconds)
@@ -153,9 +153,9 @@ class Nodes:
                 del waiting[task]
                 request.add(task.result())
 
-    async def ask_one(self, endpoint: str, op: str, fields: Fields) -> Fields | RequestError:
+    async def ask_one(self, endpoint: str, op: str, fields: NodeRequest) -> Result | RequestError:
         """Return the reply of one node, or the error. A failed connection is not tried again."""
-        reply: Fields | RequestError
+        reply: Result | RequestError
         try:
             reply = await ask_node(
                 self._client, endpoint, op, fields, self.backend.seconds, reconnects=False

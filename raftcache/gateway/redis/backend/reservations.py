@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Any
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.gateway.redis.commands.effects import flattened, has_writes, keys_of, prefixes_of
 
 from .context import CommandContext
@@ -107,7 +107,7 @@ class Reservations(dict[CommandContext, Reservation]):
             del self[owner]
             reservation.replace({})
 
-    def blocking(self, operations: list[Fields], owner: CommandContext) -> list[Reservation]:
+    def blocking(self, operations: list[Operation], owner: CommandContext) -> list[Reservation]:
         """Return the reservations that the operations of a command have to wait for."""
         earlier = []
         for other, reservation in self.items():
@@ -117,7 +117,7 @@ class Reservations(dict[CommandContext, Reservation]):
         return covering(earlier, operations)
 
 
-def covering(reservations: list[Reservation], operations: list[Fields]) -> list[Reservation]:
+def covering(reservations: list[Reservation], operations: list[Operation]) -> list[Reservation]:
     """Return the reservations that delay operations. Reads and ``WATCH`` never wait."""
     if not (reservations and has_writes(operations)):
         return []

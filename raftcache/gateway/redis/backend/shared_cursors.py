@@ -3,6 +3,7 @@
 import asyncio
 from typing import Final
 
+from raftcache.client.raw import NodeRequest
 from raftcache.gateway.redis.commands.cursors import Cursors
 from raftcache.limits import KEY_BYTES_MAX
 
@@ -29,7 +30,7 @@ class SharedCursors(Cursors):
         passed = {used for _, _, used in added[:-_RECENT]}
         for cursor, name, used in added:
             if len(name) <= KEY_BYTES_MAX and cursor not in passed:
-                fields = {"name": str(cursor), "value": name, "used": str(used)}
+                fields: NodeRequest = {"name": str(cursor), "value": name, "used": str(used)}
                 self._sharing = nodes.backend.start(nodes.try_to_ask("redis_cursor", fields))
 
     async def wait_until_shared(self) -> None:
@@ -50,7 +51,7 @@ class SharedCursors(Cursors):
         for pause in (0, GRACE_SECONDS):
             await asyncio.sleep(pause)
             context = self._nodes.backend.new_context()
-            fields = {"name": str(number)}
+            fields: NodeRequest = {"name": str(number)}
             for reply in await self._nodes.ask("redis_cursor", fields, context, of_all=True):
                 if reply["value"] is not None:
                     self._table.put(str(number), reply["value"])

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from raftcache.client.raw import Kind, request
+from raftcache.client.raw import Kind, Operation, request
 from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.commands.databases import PREFIXES
@@ -11,7 +11,9 @@ from raftcache.status import Counts, Status
 
 from .nodes import Nodes, SharedRefresh
 
-_COUNTS: Final = [{"op": "range", "prefix": prefix, "count_only": True} for prefix in PREFIXES]
+_COUNTS: Final[list[Operation]] = [
+    {"op": "range", "prefix": prefix, "count_only": True} for prefix in PREFIXES
+]
 
 
 class Statistics:

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from raftcache.client import raw
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Event, Operation, Result
 from raftcache.errors import Compacted, RequestError
 from raftcache.operations import DatabaseEvent, Notification
 
@@ -20,7 +20,7 @@ RETRY_SECONDS: Final = 0.05
 class Changes(NamedTuple):
     """What has happened in the revisions before ``next_rev``."""
 
-    events: list[Fields]
+    events: list[Event]
     notifications: list[Notification]
     next_rev: int
 
@@ -41,7 +41,7 @@ class Watch:
     ``keys`` selects what is watched, with the request field ``key`` or ``prefix``.
     """
 
-    def __init__(self, backend: Backend, keys: Fields) -> None:
+    def __init__(self, backend: Backend, keys: Operation) -> None:
         self.next_rev = 0
         """The next revision to handle, which the owner advances. It is 0 before the start."""
         self._backend = backend
@@ -65,13 +65,13 @@ class Watch:
             Compacted: Some events are gone.
             RequestError: No node has answered.
         """
-        fields: Fields = {"from_rev": self.next_rev}
+        fields: Operation = {"from_rev": self.next_rev}
         if notify:
             fields["notify"] = list(notify)
         reply = await self._request(fields, timeout_ms)
         return Changes(reply["events"], reply.get("notifications", []), reply["next_rev"])
 
-    async def _request(self, fields: Fields, timeout_ms: int) -> Fields:
+    async def _request(self, fields: Operation, timeout_ms: int) -> Result:
         seconds = self._backend.seconds + timeout_ms / 1_000
         try:
             reply = await raw.poll(self._backend.client, self._keys | fields, timeout_ms, seconds)

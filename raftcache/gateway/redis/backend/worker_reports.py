@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from raftcache.client.raw import NodeRequest
 from raftcache.errors import Unsupported
 from raftcache.job_systems.queues import limit_report
 from raftcache.operations import ConnectedCount, WaitingCount
@@ -32,7 +33,7 @@ async def report_workers(nodes: Nodes, count: Callable[[], Iterable[WaitingCount
 async def _send(
     nodes: Nodes, endpoint: str, waiting: list[WaitingCount], connected: list[ConnectedCount] | None
 ) -> None:
-    fields = {"instance": nodes.gateway_id, "waiting": waiting}
+    fields: NodeRequest = {"instance": nodes.gateway_id, "waiting": waiting}
     if connected is not None:
         reply = await nodes.ask_one(endpoint, "redis_workers", {**fields, "connected": connected})
         if not isinstance(reply, Unsupported):  # Compatibility with 0.5.0: it lacks `connected`.

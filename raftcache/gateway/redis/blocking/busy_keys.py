@@ -8,7 +8,7 @@ import time
 from collections.abc import Hashable
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 
 FRESH_SECONDS: Final = 1.0
 """How long a remembered length stays valid by default."""
@@ -24,7 +24,7 @@ class BusyKeys:
         self._lengths: dict[Hashable, tuple[int, float]] = {}
         """Each length with its expiry, the oldest first."""
 
-    def note(self, pop: Fields, result: Fields) -> None:
+    def note(self, pop: Operation, result: Result) -> None:
         """Record how many elements a pop has left. The result of a failed request is empty."""
         keys = [pop["key"], *pop.get("others", ())]
         if result.get("members"):

@@ -12,6 +12,7 @@ from itertools import islice, pairwise
 from os.path import commonprefix
 from typing import Final, NamedTuple
 
+from raftcache.client.raw import Operation
 from raftcache.errors import Compacted, RequestError
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.watches import Watch
@@ -76,7 +77,8 @@ class KeyWatches:
         return [scope.start] if scope.start in self._keys else []
 
     async def _follow(self, scope: _Scope) -> None:
-        watch = Watch(self._backend, {"prefix" if scope.is_prefix else "key": scope.start})
+        keys: Operation = {"prefix": scope.start} if scope.is_prefix else {"key": scope.start}
+        watch = Watch(self._backend, keys)
         while True:
             review = time.monotonic() + REVIEW_SECONDS
             while time.monotonic() < review:

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -19,7 +19,7 @@ from raftcache.gateway.redis.chunking.element_writes import small_pop_count
 from raftcache.gateway.redis.chunking.key_reads import read_in_parts
 from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
 from raftcache.gateway.redis.commands.consumer_groups.plans import operation_on
-from raftcache.gateway.redis.commands.effects import flattened, takes_new_entries
+from raftcache.gateway.redis.commands.effects import delivery_of, flattened, takes_new_entries
 from raftcache.gateway.redis.commands.error_replies import reply_of
 from raftcache.gateway.redis.commands.plans import Plan, Results
 from raftcache.gateway.redis.links import Link
@@ -61,15 +61,17 @@ class Polls:
         """Return whether a recent poll has shown that an entry is no longer new for a group."""
         return int.from_bytes(entry_id, "big") <= self._positions.length_of((key, group))
 
-    def _note_position(self, delivery: Fields, result: Fields) -> None:
-        entry_id = result.get("cursor" if result.get("remaining") else "last_id") or b""
+    def _note_position(self, delivery: Operation, result: Result) -> None:
+        entry_id = (
+            result.get("cursor") if result.get("remaining") else result.get("last_id")
+        ) or b""
         self._positions.remember(group_of(delivery), int.from_bytes(entry_id, "big"))
 
     def shared_plan(self, plan: Plan) -> Plan | None:
         """Return a plan for the pipeline, if a poll needs no preview and has a small reply."""
         if len(plan.operations) > 1 or not self._is_busy(plan):
             return None
-        limit = plan.operations[0]["action"].limit
+        limit = delivery_of(plan.operations[0]).limit
         if limit is None or limit > small_pop_count(self._backend.value_bytes):
             return None
         return replace(plan, reply=partial(self._answer, plan))
@@ -150,12 +152,13 @@ class Polls:
                 self._note_result(operation, result)
         return results
 
-    async def _read(self, previews: list[Fields], context: CommandContext) -> Results:
-        if isinstance(write := previews[0]["action"].write, AutoClaim):
+    async def _read(self, previews: list[Operation], context: CommandContext) -> Results:
+        first = previews[0]["action"]
+        if isinstance(first, Preview) and isinstance(write := first.write, AutoClaim):
             return [await self._preview_claim(previews[0]["key"], write, context)]
         return await read_in_parts(self._backend, previews, context)
 
-    async def _preview_claim(self, key: bytes, claim: AutoClaim, context: CommandContext) -> Fields:
+    async def _preview_claim(self, key: bytes, claim: AutoClaim, context: CommandContext) -> Result:
         """Search the pending entries in pieces, because one preview examines ``ELEMENTS_MAX``."""
         while True:
             piece = replace(claim, examined_max=min(claim.examined_max, ELEMENTS_MAX))
@@ -182,7 +185,7 @@ class Polls:
             self._note_result(operation, result)
         return plan.answer(results)
 
-    def _note_result(self, operation: Fields, result: Fields) -> None:
+    def _note_result(self, operation: Operation, result: Result) -> None:
         if takes_new_entries(operation):
             remaining = result["remaining"] if result.get("count") else 0
             self._busy.remember(group_of(operation), remaining)
@@ -196,12 +199,12 @@ class Polls:
         )
 
 
-def in_order_of_writes(plans: list[Plan], results: Results) -> list[tuple[Plan, Fields]]:
+def in_order_of_writes(plans: list[Plan], results: Results) -> list[tuple[Plan, Result]]:
     """Pair the plan of each stream with its result, the least recently written stream first."""
     return sorted(zip(plans, results, strict=True), key=lambda pair: pair[1].get("mod_rev") or inf)
 
 
-def _writes_of(plan: Plan) -> list[Fields]:
+def _writes_of(plan: Plan) -> list[Operation]:
     return plan.operations[-1].get("do") or plan.operations
 
 
@@ -218,10 +221,10 @@ def _must_write(plan: Plan, previews: Results, is_awaited: _IsAwaited | None) ->
     )
 
 
-def _with_previews(operations: list[Fields]) -> list[Fields]:
+def _with_previews(operations: list[Operation]) -> list[Operation]:
     """Replace each delivery among any operations with its preview."""
 
-    def previewed(operation: Fields) -> Fields:
+    def previewed(operation: Operation) -> Operation:
         if "do" in operation:
             return operation | {"do": _with_previews(operation["do"])}
         return preview_of(operation) if is_delivery(operation) else operation
@@ -229,7 +232,7 @@ def _with_previews(operations: list[Fields]) -> list[Fields]:
     return list(map(previewed, operations))
 
 
-def _executed(operations: list[Fields], results: Results) -> Iterator[tuple[Fields, Fields]]:
+def _executed(operations: list[Operation], results: Results) -> Iterator[tuple[Operation, Result]]:
     """Yield the executed operations with their results, also from within groups."""
     for operation, result in zip(operations, results, strict=False):
         yield operation, result
@@ -237,7 +240,8 @@ def _executed(operations: list[Fields], results: Results) -> Iterator[tuple[Fiel
             yield from _executed(operation["do"], result["results"])
 
 
-def preview_of(operation: Fields) -> Fields:
+def preview_of(operation: Operation) -> Operation:
     """Return the read that tells whether an operation of a poll would change anything."""
-    action = operation["action"]
-    return operation if type(action) is Preview else operation_on(operation["key"], Preview(action))
+    if type(operation["action"]) is Preview:
+        return operation
+    return operation_on(operation["key"], Preview(delivery_of(operation)))

@@ -24,7 +24,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from raftcache.client.raw import Fields, error_of
+from raftcache.client.raw import Operation, Result, error_of
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -58,7 +58,7 @@ class Waiter:
     turn: bytes | None = None
     """The key from which the command may pop now. Until ``was_examined``, its pop tries all
     keys."""
-    probes: dict[bytes, Fields] = field(default_factory=dict)
+    probes: dict[bytes, Operation] = field(default_factory=dict)
     """For each stream of a blocked reader or consumer, the read that shows if it can be served."""
 
     @property
@@ -163,7 +163,7 @@ class Queues:
         for key in waiter.command.keys:
             self._watches.watch(key)
 
-    def block_reader(self, waiter: Waiter, probes: Iterable[Fields]) -> None:
+    def block_reader(self, waiter: Waiter, probes: Iterable[Operation]) -> None:
         """Block a reader or consumer whose first attempt has found no entry."""
         waiter.probes = {probe["key"]: probe for probe in probes}
         self.block(waiter)
@@ -337,7 +337,7 @@ class Queues:
             known |= sources
         return [key for key in known if key in self._by_key and not self._backend.is_locked(key)]
 
-    def _has_pop(self, key: bytes, stat: Fields, is_earlier: _Filter) -> bool:
+    def _has_pop(self, key: bytes, stat: Result, is_earlier: _Filter) -> bool:
         return any(
             isinstance(waiter.command, BlockingPop)
             and waiter.command.kind == stat.get("type")
@@ -409,12 +409,12 @@ class Queues:
             if waiter in self._arrived:
                 self._serve_arrived(waiter, found, free)
 
-    async def _read(self, keys: list[bytes]) -> dict[bytes, Fields]:
+    async def _read(self, keys: list[bytes]) -> dict[bytes, Result]:
         """Return the ``stat`` of each key that exists."""
-        stats: list[Fields] = []
+        stats: list[Result] = []
         for start in range(0, len(keys), OPERATIONS_MAX):
             part = keys[start : start + OPERATIONS_MAX]
-            operations = [{"op": "stat", "key": key} for key in part]
+            operations: list[Operation] = [{"op": "stat", "key": key} for key in part]
             stats += await self._backend.execute(operations, self._backend.new_context())
             self.answered = time.monotonic()
         if failure := next((stat for stat in stats if not stat["ok"]), None):
@@ -431,7 +431,7 @@ class Queues:
                 self._give_turn(waiter, command, key, free)
 
     def _serve_arrived(
-        self, waiter: Waiter, found: dict[bytes, Fields], free: dict[bytes, int]
+        self, waiter: Waiter, found: dict[bytes, Result], free: dict[bytes, int]
     ) -> None:
         """Give a new command a turn on its first existing key, or block it if no key exists.
 
@@ -459,7 +459,7 @@ class Queues:
         waiter.changed.set()
 
 
-def _ends_wait(probe: Fields, result: Fields) -> bool:
+def _ends_wait(probe: Operation, result: Result) -> bool:
     """Return whether a probe has found entries, or that the group of a consumer is gone."""
     if type(probe["action"]) is Preview:
         return bool(not result["ok"] or result["unmet"] or result["updated"])

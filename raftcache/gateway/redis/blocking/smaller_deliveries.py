@@ -10,13 +10,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import Overloaded, OverQuota, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.chunking import atomic
 from raftcache.gateway.redis.chunking.soft_limits import REDUCED_REPLY_BYTES, soft_limit_for
-from raftcache.gateway.redis.commands.effects import flattened, takes_new_entries
+from raftcache.gateway.redis.commands.effects import delivery_of, flattened, takes_new_entries
 from raftcache.gateway.redis.commands.error_replies import ReplySizeError
 from raftcache.gateway.redis.commands.plans import Results
 from raftcache.gateway.redis.jobs.callers import Caller
@@ -29,9 +29,9 @@ COUNTS: Final = (1_000, 10)
 REMEMBERED_SECONDS: Final = 60.0
 
 
-def group_of(delivery: Fields) -> tuple[bytes, bytes]:
+def group_of(delivery: Operation) -> tuple[bytes, bytes]:
     """Return the key and the consumer group of a delivery."""
-    return delivery["key"], delivery["action"].group
+    return delivery["key"], delivery_of(delivery).group
 
 
 class SmallerDeliveries:
@@ -41,10 +41,12 @@ class SmallerDeliveries:
         self._backend = backend
         self._too_large = BusyKeys(REMEMBERED_SECONDS)
 
-    def note_result(self, delivery: Fields, result: Fields) -> None:
+    def note_result(self, delivery: Operation, result: Result) -> None:
         """Keep the deliveries from a backlog small, from its first reduction until its end."""
         action = delivery["action"]
-        has_more = bool(result.get("cursor" if type(action) is AutoClaim else "remaining"))
+        has_more = bool(
+            result.get("cursor") if type(action) is AutoClaim else result.get("remaining")
+        )
         is_reduced = (
             has_more and type(action) is Deliver and result["count"] not in (0, action.limit)
         )
@@ -53,7 +55,7 @@ class SmallerDeliveries:
 
     async def write(
         self,
-        operations: list[Fields],
+        operations: list[Operation],
         context: CommandContext,
         caller: Caller,
         *,
@@ -87,11 +89,11 @@ class SmallerDeliveries:
             if caller.has_given_up:
                 self._remember(deliveries)
 
-    def _remember(self, deliveries: list[Fields]) -> None:
+    def _remember(self, deliveries: list[Operation]) -> None:
         for delivery in deliveries:
             self._too_large.remember(_backlog_of(delivery), 1)
 
-    def _was_too_large(self, delivery: Fields) -> bool:
+    def _was_too_large(self, delivery: Operation) -> bool:
         return self._too_large.length_of(_backlog_of(delivery)) > 0
 
 
@@ -111,28 +113,28 @@ async def _unless_refused(write: Awaitable[Results], context: CommandContext) ->
         context.waits = policy
 
 
-def is_delivery(operation: Fields) -> bool:
+def is_delivery(operation: Operation) -> bool:
     """Return whether an operation is the write of ``XREADGROUP`` or ``XAUTOCLAIM``."""
     return isinstance(operation.get("action"), Deliver | AutoClaim)
 
 
-def _backlog_of(delivery: Fields) -> Hashable:
+def _backlog_of(delivery: Operation) -> Hashable:
     """Identify the new entries of a group, or the pending entries that a consumer asks for."""
     if takes_new_entries(delivery):
         return group_of(delivery)
-    action = delivery["action"]
+    action = delivery_of(delivery)
     return group_of(delivery), action.consumer, type(action)
 
 
-def _limited(operations: list[Fields], count: int) -> list[Fields]:
+def _limited(operations: list[Operation], count: int) -> list[Operation]:
     """Return operations that deliver at most ``count`` entries from each stream."""
 
-    def limited(operation: Fields) -> Fields:
+    def limited(operation: Operation) -> Operation:
         if "do" in operation:
             return operation | {"do": _limited(operation["do"], count)}
         if not is_delivery(operation):
             return operation
-        action = operation["action"]
+        action = delivery_of(operation)
         return operation | {"action": replace(action, limit=min(action.limit or count, count))}
 
     return list(map(limited, operations))

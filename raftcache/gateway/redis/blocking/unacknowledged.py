@@ -11,7 +11,7 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.database_locks import POLL_SECONDS, LockedError
@@ -41,8 +41,8 @@ class UnacknowledgedPops:
         self._resolving: asyncio.Task[None] | None = None
 
     async def pop(
-        self, pop: Fields, send: Callable[[Fields], Awaitable[Fields]]
-    ) -> tuple[int | None, Fields]:
+        self, pop: Operation, send: Callable[[Operation], Awaitable[Result]]
+    ) -> tuple[int | None, Result]:
         """Send a pop. Return its number, or None if it has taken nothing, and its result.
 
         Raises:
@@ -121,7 +121,7 @@ class UnacknowledgedPops:
         return self._due[number] or not self._backend.locks.has_key(self._open[number])
 
     async def _send(self, numbers: list[int], *, may_wait: bool) -> bool:
-        operations: list[Fields] = [
+        operations: list[Operation] = [
             {"op": "delete", "key": self._key(number)}
             if self._due[number]
             else {"op": "collection", "key": self._key(number), "give_back": True}
@@ -140,7 +140,7 @@ class UnacknowledgedPops:
                 self._open.pop(number, None)
         return all(result["ok"] for result in results)
 
-    async def _execute(self, operations: list[Fields], *, may_wait: bool) -> list[Fields]:
+    async def _execute(self, operations: list[Operation], *, may_wait: bool) -> list[Result]:
         """Send acknowledgements and requeues to the cluster, and return their results.
 
         A database lock may refuse a requeue, so requeues never share a request with the commands of
@@ -152,5 +152,4 @@ class UnacknowledgedPops:
                 return await self._backend.execute_with_next_write(operations, COLLECT_SECONDS)
             return await self._backend.execute(operations, context)
         reply = await self._backend.send("group", {"do": operations}, context, writes=True)
-        results: list[Fields] = reply["results"]
-        return results
+        return reply["results"]

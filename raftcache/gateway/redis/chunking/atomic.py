@@ -3,13 +3,14 @@
 import contextlib
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.errors import Forbidden, NoSpace, TooLarge, Unsupported
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.databases import PREFIXES
 from raftcache.gateway.redis.commands.effects import (
     created_keys,
+    databases_named,
     databases_of,
     deleted_or_expiring_keys,
     flattened,
@@ -40,7 +41,7 @@ This happens during an upgrade, with a read-only token, and on a full disk.
 
 async def execute(
     backend: Backend,
-    operations: list[Fields],
+    operations: list[Operation],
     context: CommandContext,
     caller: Caller | None = None,
     *,
@@ -67,7 +68,7 @@ async def execute(
 
 
 async def _in_one_request(
-    backend: Backend, operations: list[Fields], context: CommandContext
+    backend: Backend, operations: list[Operation], context: CommandContext
 ) -> Results | None:
     """Return the results, or None if a limit has refused the request without a change."""
     if any(map(names_too_many_elements, flattened(operations))):
@@ -81,14 +82,14 @@ async def _in_one_request(
 
 async def execute_large(
     backend: Backend,
-    operations: list[Fields],
+    operations: list[Operation],
     context: CommandContext,
     caller: Caller | None = None,
     soft_limit: int | None = None,
 ) -> Results:
     """Like :func:`execute`, for operations that are known to exceed one request."""
     group = operations[0] if len(operations) == 1 else {}
-    databases = databases_of(group.get("compare", []))
+    databases = databases_named(condition["key"] for condition in group.get("compare", ()))
     parts = group.get("do", operations)
     writes = returns_data = False
     async for some in in_turns(parts):
@@ -111,7 +112,7 @@ async def execute_large(
 
 
 async def _changes_too_many_keys(
-    backend: Backend, operations: list[Fields], databases: set[int], context: CommandContext
+    backend: Backend, operations: list[Operation], databases: set[int], context: CommandContext
 ) -> bool:
     """Return whether the operations certainly change more keys than a transaction may.
 
@@ -144,12 +145,12 @@ async def _more_exist_than(
     """Return whether more than ``limit`` of the keys exist. It reads only until that is known."""
     found = 0
     while found <= limit < found + len(keys):
-        stats = [{"op": "stat", "key": key} for key in keys[-KEYS_PER_CHUNK:]]
+        stats: list[Operation] = [{"op": "stat", "key": key} for key in keys[-KEYS_PER_CHUNK:]]
         del keys[-KEYS_PER_CHUNK:]
         results = await backend.execute_large(stats, context)
         found += sum([result.get("found", False) for result in results])
     return found > limit
 
 
-def _returns_data(operation: Fields) -> bool:
+def _returns_data(operation: Operation) -> bool:
     return is_pop(operation) or returns_string(operation) or operation["op"] == "collection_read"

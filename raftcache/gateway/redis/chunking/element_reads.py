@@ -10,11 +10,11 @@ import random
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, Literal, TypeAlias, get_args
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import Compacted, Overloaded, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -26,13 +26,13 @@ from raftcache.gateway.redis.limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY
 from raftcache.gateway.redis.resp.replies import Reply, unavailable
 from raftcache.store.collections.actions import (
     ELEMENTS_MAX,
+    Action,
     Count,
     Find,
     GroupListing,
     ListGroupDetails,
     LookUp,
     Ranks,
-    ReadAction,
     Sample,
     Slice,
 )
@@ -43,25 +43,26 @@ from .soft_limits import SKIPPED, fits_whole, has_enough
 ATTEMPTS: Final = 3
 """The maximum number of attempts. A read restarts if the leader loses the pinned snapshot."""
 
-_COLUMNS: Final = ("members", "values", "scores", "numbers", "rows", "deleted")
+_Column: TypeAlias = Literal["members", "values", "scores", "numbers", "rows", "deleted"]
+_COLUMNS: Final[tuple[_Column, ...]] = get_args(_Column)
 _LISTED_KEY_BYTES: Final = 400
 """The memory of a listed key besides its name."""
 _PAUSE_SECONDS: Final = 0.05
 _PAUSES_MAX: Final = 80
 
 
-def elements_bytes(result: Fields) -> int:
+def elements_bytes(result: Result) -> int:
     """Return an estimate of the memory that the elements or keys in a result use."""
     if "results" in result:
         return sum(map(elements_bytes, result["results"]))
-    columns = filter(None, map(result.get, _COLUMNS))
+    columns = [column for name in _COLUMNS if (column := result.get(name))]
     # In the result of a deletion of keys, `deleted` is a number.
     count = sum([len(column) for column in columns if not isinstance(column, int)])
     listed_bytes = _LISTED_KEY_BYTES * len(result.get("items", ()))
     return ELEMENT_OVERHEAD_BYTES * count + listed_bytes + payload_bytes(result)
 
 
-def payload_bytes(result: Fields) -> int:
+def payload_bytes(result: Result) -> int:
     """Return the length of the strings, elements and listed keys in a result."""
     if "results" in result:
         return sum(map(payload_bytes, result["results"]))
@@ -77,19 +78,20 @@ class Collected:
     """The elements of several results, as one result."""
 
     def __init__(self) -> None:
-        self.result: Fields = {"ok": True, "length": 0, "count": 0}
+        self.result: Result = {"ok": True, "length": 0, "count": 0}
         self.count = 0
         self.size = 0
 
-    def add(self, result: Fields) -> int:
+    def add(self, result: Result) -> int:
         """Append the elements of a result, and return their number."""
         count = 0
-        for name, value in result.items():
-            if name not in _COLUMNS:
-                self.result[name] = value
-            elif value is not None:
-                self.result.setdefault(name, []).extend(value)
-                count = len(value)
+        others = result.copy()
+        for name in _COLUMNS:
+            if (column := others.pop(name, None)) is not None:
+                collected: list[Any] = self.result.setdefault(name, [])
+                collected += column
+                count = len(column)
+        self.result |= others
         self.count += count
         self.size += elements_bytes(result)
         return count
@@ -105,20 +107,24 @@ class Reader:
 
     def __init__(
         self,
-        request: Callable[[Fields], Awaitable[Fields]],
-        operation: Fields,
+        request: Callable[[Operation], Awaitable[Result]],
+        operation: Operation,
         used_bytes: int,
         request_bytes: int,
         room_bytes: int | None = None,
     ) -> None:
         self._send = request
         self._request_bytes = request_bytes
-        self._fields = {"key": operation["key"], "type": operation["type"], "reader": seed()}
+        self._fields: Operation = {
+            "key": operation["key"],
+            "type": operation["type"],
+            "reader": seed(),
+        }
         self._collected = Collected()
         self._used_bytes = used_bytes
         self._room_bytes = room_bytes
 
-    async def read(self, action: ReadAction) -> Fields:
+    async def read(self, action: Action) -> Result:
         """Execute a collection read in as many chunks as it needs, and return the merged result.
 
         Raises:
@@ -190,20 +196,20 @@ class Reader:
         seems_full = has_enough(room_bytes, collected.size, collected.count, remaining)
         return seems_full and not await fits_whole(self._send, self._fields["key"], room_bytes)
 
-    def _add(self, result: Fields) -> int:
+    def _add(self, result: Result) -> int:
         count = self._collected.add(result)
         check_size(self._used_bytes + self._collected.size)
         return count
 
-    async def _ask(self, action: ReadAction, *, last: bool) -> Fields:
-        fields: dict[str, Any] = {**self._fields, "action": action, "last": last}
+    async def _ask(self, action: Action, *, last: bool) -> Result:
+        fields: Operation = {**self._fields, "action": action, "last": last}
         for _ in range(_PAUSES_MAX):
             with contextlib.suppress(Overloaded):
                 return await self._request(fields)
             await asyncio.sleep(_PAUSE_SECONDS)
         return await self._request(fields)
 
-    async def _request(self, fields: Fields) -> Fields:
+    async def _request(self, fields: Operation) -> Result:
         result = await self._send({"op": "collection_read", **fields})
         self._fields["mod_rev"] = result["mod_rev"]
         return result
@@ -217,9 +223,12 @@ def _fitting(members: list[bytes], bytes_max: int) -> int:
     return count
 
 
-def _selected(result: Fields, positions: list[int]) -> Fields:
-    columns = {name: result[name] for name in _COLUMNS if result.get(name)}
-    return result | {name: [items[n] for n in positions] for name, items in columns.items()}
+def _selected(result: Result, positions: list[int]) -> Result:
+    selected = result.copy()
+    for name in _COLUMNS:
+        if column := result.get(name):
+            selected[name] = [column[position] for position in positions]
+    return selected
 
 
 def check_size(size: int) -> None:
@@ -230,11 +239,11 @@ def check_size(size: int) -> None:
 
 async def result_of(
     backend: Backend,
-    operation: Fields,
+    operation: Operation,
     used_bytes: int,
     context: CommandContext,
     soft_limit: int | None = None,
-) -> Fields:
+) -> Result:
     """Execute a read in chunks. The caller must be within :meth:`Backend.large_read`."""
     if operation["op"] == "group":  # Its condition keeps the result small.
         return (await backend.execute([operation], context))[0]

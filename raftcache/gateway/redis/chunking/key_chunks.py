@@ -8,7 +8,7 @@ import math
 from itertools import chain
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.errors import TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -80,8 +80,8 @@ class KeyChunks:
                 return done
         return {}
 
-    def _next_chunk(self) -> dict[bytes, list[Fields]]:
-        chunk: dict[bytes, list[Fields]] = {}
+    def _next_chunk(self) -> dict[bytes, list[Operation]]:
+        chunk: dict[bytes, list[Operation]] = {}
         count = size = 0
         for key in self._keys.next_keys():
             operations = self._keys.pending[key]
@@ -95,7 +95,7 @@ class KeyChunks:
 
 
 def _by_key(
-    chunk: dict[bytes, list[Fields]], results: Results, *, may_retry: bool
+    chunk: dict[bytes, list[Operation]], results: Results, *, may_retry: bool
 ) -> dict[bytes, Results]:
     """Group the results of a chunk by key.
 

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from raftcache.client.raw import Fields, error_of
+from raftcache.client.raw import Operation, Result, error_of
 from raftcache.errors import Compacted, Conflict
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -53,12 +53,12 @@ class _Listing:
     def __init__(
         self,
         backend: Backend,
-        first: Fields,
+        first: Operation,
         database: Database,
         pattern: Pattern,
         context: CommandContext,
     ) -> None:
-        self.first_page: Fields | None = None
+        self.first_page: Result | None = None
         """The result of ``first``, if :meth:`from_history` need not read it again."""
         self._backend = backend
         self._first = first
@@ -72,9 +72,9 @@ class _Listing:
         Raises:
             Compacted: The history no longer has that revision.
         """
-        revision: Fields = {}
+        revision: Operation = {}
 
-        async def read(operation: Fields) -> Fields:
+        async def read(operation: Operation) -> Result:
             page, self.first_page = self.first_page, None
             if page is None:
                 page = await self._backend.request(operation | revision, self._context)
@@ -92,7 +92,7 @@ class _Listing:
         databases = [self._database.number]
         transaction = LargeTransaction(self._backend, databases, self._context, writes=False)
 
-        async def read(operation: Fields) -> Fields:
+        async def read(operation: Operation) -> Result:
             [page] = await transaction.read([operation])
             if not page["ok"]:
                 raise error_of(page)
@@ -104,10 +104,10 @@ class _Listing:
         """Read each page at the current revision. This always ends, like a ``SCAN``."""
         return await self._names(partial(self._backend.request, context=self._context))
 
-    async def _names(self, read: Callable[[Fields], Awaitable[Fields]]) -> Reply:
+    async def _names(self, read: Callable[[Operation], Awaitable[Result]]) -> Reply:
         found: list[bytes] = []
         size = 0
-        page: Fields | None = await read(self._first)
+        page: Result | None = await read(self._first)
         while page is not None:
             if page["more"]:  # The leader lists the next page while this page is filtered.
                 following = self._first | {"after": page["items"][-1]["key"]}
@@ -120,7 +120,7 @@ class _Listing:
             check_reply_size(size, TRANSACTION_REPLY_BYTES_MAX, "use SCAN")
         return found
 
-    async def _take_matches(self, page: Fields) -> list[bytes]:
+    async def _take_matches(self, page: Result) -> list[bytes]:
         """Return the matching names of a page, and free its items."""
         await asyncio.sleep(0)  # The client sends its requests in the next iteration of the loop.
         names = names_in(self._database, page)

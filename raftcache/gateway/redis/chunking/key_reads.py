@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import TooLarge
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -19,7 +19,7 @@ from raftcache.gateway.redis.commands.plans import Plan, Results
 from raftcache.gateway.redis.limits import TRANSACTION_REPLY_BYTES_MAX
 from raftcache.gateway.redis.resp.replies import Reply
 from raftcache.limits import GROUP_OPS_MAX
-from raftcache.store.collections.actions import Count
+from raftcache.store.collections.actions import Count, Slice
 
 from . import atomic, element_reads
 from .element_reads import elements_bytes, result_of
@@ -35,13 +35,13 @@ def _reads_keys(plan: Plan) -> bool:
     return all(_read_in(operation)["op"] in _READS for operation in plan.operations)
 
 
-def _read_in(operation: Fields) -> Fields:
+def _read_in(operation: Operation) -> Operation:
     """Unwrap a read from a conditional group, such as the first page of a scan."""
-    inner: list[Fields] = operation.get("do", [])
+    inner: list[Operation] = operation.get("do", [])
     return inner[0] if len(inner) == 1 else operation
 
 
-def _name_of(operation: Fields) -> str | bytes:
+def _name_of(operation: Operation) -> str | bytes:
     """Return an identifier that is equal for duplicate reads of a key."""
     name: str = operation["op"]
     return msgspec.msgpack.encode(operation) if "action" in _read_in(operation) else name
@@ -80,13 +80,16 @@ async def read_streams(backend: Backend, plan: Plan, context: CommandContext) ->
     return await read_collections(backend, plan, context, read_limit())
 
 
-def counting(read: Fields) -> Fields:
+def counting(read: Operation) -> Operation:
     """Return an operation whose ``count`` is 0 if a read of ``XREAD`` would return no entry."""
     action = read["action"]
+    assert isinstance(action, Slice), "XREAD reads slices"
     return read if action.limit == 0 else read | {"action": Count(action.selection)}
 
 
-async def read_in_parts(backend: Backend, reads: list[Fields], context: CommandContext) -> Results:
+async def read_in_parts(
+    backend: Backend, reads: list[Operation], context: CommandContext
+) -> Results:
     """Execute reads with small results. They are atomic only if they fit into one request."""
     if len(reads) <= 1:
         return await backend.execute_large(reads, context)
@@ -107,8 +110,9 @@ class SplitReads:
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._plans: list[Plan] = []
-        self._keys: dict[bytes, dict[str | bytes, Fields]] = {}
-        """The distinct reads of each key. Each read is later replaced by its result."""
+        self._keys: dict[bytes, dict[str | bytes, Operation]] = {}
+        """The distinct reads of each key that has no results yet."""
+        self._results: dict[bytes, dict[str | bytes, Result]] = {}
 
     async def add(self, plan: Plan) -> bool:
         """Add the next command; return False if it must not be chunked."""
@@ -133,7 +137,7 @@ class SplitReads:
         size = 0  # A value may be in the reply many times.
         for plan in self._plans:
             results = [
-                self._keys[_read_in(read)["key"]][_name_of(read)] for read in plan.operations
+                self._results[_read_in(read)["key"]][_name_of(read)] for read in plan.operations
             ]
             size = self._checked(size, results)
             replies.append(plan.answer(results))
@@ -153,9 +157,9 @@ class SplitReads:
                 results[0] = await result_of(backend, first, size, context)
             size = self._checked(size, chain.from_iterable(done.values()))
             for key, results in done.items():
-                self._keys[key] = dict(zip(self._keys[key], results, strict=True))
+                self._results[key] = dict(zip(self._keys.pop(key), results, strict=True))
 
-    def _checked(self, size: int, results: Iterable[Fields]) -> int:
+    def _checked(self, size: int, results: Iterable[Result]) -> int:
         """Return ``size`` plus the size of the results. Raise if the sum exceeds the limit."""
         for result in results:
             size += elements_bytes(result)

@@ -10,7 +10,7 @@ import heapq
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import OutcomeUnknown, OverQuota, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -28,7 +28,7 @@ from .large_transactions import CHUNK_BYTES_MAX
 SPLIT_CAUSES: Final = (TooLarge, OverQuota, *atomic.NO_TRANSACTIONS)
 """After these refusals of an atomic attempt, a bulk call may run key by key."""
 
-_NO_EFFECT: Final = {"ok": True, "deleted": False, "changed": False}
+_NO_EFFECT: Final[Result] = {"ok": True, "deleted": False, "changed": False}
 
 
 async def write_all_or_none(backend: Backend, plan: Plan, context: CommandContext) -> Reply:
@@ -51,7 +51,9 @@ async def write_keys(backend: Backend, plan: Plan, context: CommandContext) -> R
         return plan.answer(await _write_in_chunks(backend, plan.operations, reservation, context))
 
 
-def _may_succeed_in_chunks(keys: Mapping[bytes, Sequence[Fields]], refusal: RequestError) -> bool:
+def _may_succeed_in_chunks(
+    keys: Mapping[bytes, Sequence[Operation]], refusal: RequestError
+) -> bool:
     """Return whether a write that was refused as a whole may succeed in chunks.
 
     In a full cache, that requires evictable keys, so that later chunks can evict the keys of
@@ -69,7 +71,7 @@ def _may_succeed_in_chunks(keys: Mapping[bytes, Sequence[Fields]], refusal: Requ
 
 
 async def _write_in_chunks(
-    backend: Backend, operations: list[Fields], reservation: Reservation, context: CommandContext
+    backend: Backend, operations: list[Operation], reservation: Reservation, context: CommandContext
 ) -> Results:
     # Nodes execute a batch of only `set` twice as fast, up to this size.
     operations_max = OPERATIONS_MAX if only_sets(operations) else BATCH_OPS_MAX
@@ -94,7 +96,7 @@ class SplitTransaction:
     """
 
     def __init__(self) -> None:
-        self._keys: dict[bytes, list[Fields]] = {}
+        self._keys: dict[bytes, list[Operation]] = {}
         self._positions: dict[bytes, list[int]] = {}
         """For each operation in ``_keys``, the position of its command."""
         self._replies: list[Any] = []
@@ -155,13 +157,13 @@ class SplitTransaction:
                 self._replies[position] += result.get("deleted") or result.get("changed", 0)
 
 
-def _is_unconditional(operation: Fields) -> bool:
+def _is_unconditional(operation: Operation) -> bool:
     if operation["op"] == "set_deadline":  # `PERSIST` has `if_ttl` only for its reply.
-        return operation["ttl_ms"] is None or operation.keys().isdisjoint(("if_ttl", "only"))
+        return operation["ttl_ms"] is None or not ("if_ttl" in operation or "only" in operation)
     return operation["op"] in ("set", "delete")
 
 
-def _merge(write: Fields, ending: Fields) -> bool:
+def _merge(write: Operation, ending: Operation) -> bool:
     """Merge an ``EXPIRE`` into the preceding ``SET``, and return whether that was possible.
 
     The nodes then execute one write instead of two.

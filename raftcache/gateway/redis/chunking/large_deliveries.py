@@ -5,7 +5,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.gateway.redis.commands.effects import is_truncated
 from raftcache.store.collections.actions import AutoClaim, Claim, DeleteConsumer, Deliver
 from raftcache.store.collections.work import elements_per_chunk
@@ -20,11 +20,11 @@ _ID_BYTES: Final = 20
 
 
 async def execute_in_pieces(
-    execute: Callable[[Fields], Awaitable[Fields]],
-    operation: Fields,
+    execute: Callable[[Operation], Awaitable[Result]],
+    operation: Operation,
     chunk_bytes: int,
     room_bytes: int | None,
-) -> Fields:
+) -> Result:
     """Return the result of an operation. Nobody else may change its stream meanwhile.
 
     With ``room_bytes``, the result may have fewer entries (``soft_limits``).
@@ -32,6 +32,7 @@ async def execute_in_pieces(
     collected = Collected()
     total = 0
     size = size_max = max(1, min(elements_per_chunk("stream"), chunk_bytes // _ID_BYTES))
+    assert isinstance(operation["action"], Divisible), "other actions are divided elsewhere"
     action: Divisible | None = operation["action"]
     while action is not None:
         result = await execute(operation | {"action": _first_piece(action, size)})
@@ -53,7 +54,7 @@ async def execute_in_pieces(
     return collected.result | {"count": total}
 
 
-def _remaining(rest: Divisible | None, result: Fields) -> int:
+def _remaining(rest: Divisible | None, result: Result) -> int:
     """Return how many entries the rest of an action is known to return."""
     if not isinstance(rest, Deliver):
         return 0
@@ -69,7 +70,7 @@ def _first_piece(action: Divisible, size: int) -> Divisible:
     return replace(action, limit=min(action.limit or size, size))
 
 
-def _rest(action: Divisible, size: int, result: Fields) -> Divisible | None:
+def _rest(action: Divisible, size: int, result: Result) -> Divisible | None:
     """Return what is left to do after the first piece of an action has had this result."""
     if isinstance(action, Claim):
         return replace(action, members=action.members[size:]) if action.members[size:] else None

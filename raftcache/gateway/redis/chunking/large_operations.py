@@ -1,15 +1,15 @@
 """Divides an operation that exceeds one chunk of a large transaction, and joins the results."""
 
-from collections.abc import Iterator
-from typing import Any, Final, Protocol, get_args
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Final, Protocol, get_args
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields, error_of
+from raftcache.client.raw import Condition, Item, Operation, Result, error_of
 from raftcache.errors import TooLarge
 from raftcache.gateway.redis.commands.collections.plans import seed
 from raftcache.gateway.redis.commands.databases import end_of
-from raftcache.gateway.redis.commands.effects import is_truncated
+from raftcache.gateway.redis.commands.effects import is_truncated, without
 from raftcache.gateway.redis.commands.listing import key_count, page
 from raftcache.gateway.redis.commands.plans import Results
 from raftcache.limits import RANGE_LIMIT_MAX, TRANSACTION_KEYS_MAX
@@ -46,23 +46,22 @@ class PieceExecutor(Protocol):
     room_bytes: int | None
     """What is left of the reply's soft limit, or None if the results must be complete."""
 
-    async def execute_one(self, operation: Fields) -> Fields:
+    async def execute_one(self, operation: Operation) -> Result:
         """Send one operation in a separate request, and return its result."""
 
-    async def execute_all(self, operations: list[Fields]) -> Results:
+    async def execute_all(self, operations: list[Operation]) -> Results:
         """Return the results of any operations."""
 
 
-async def execute_divided(transaction: PieceExecutor, operation: Fields) -> Fields:
+async def execute_divided(transaction: PieceExecutor, operation: Operation) -> Result:
     """Execute an oversized operation in pieces, and combine their results into one result."""
     divide = _DIVIDERS.get(type(operation.get("action"))) or _DIVIDERS.get(operation["op"])
     if divide is None or "target" in operation:
         return await transaction.execute_one(operation)
-    result: Fields = await divide(transaction, operation)
-    return result
+    return await divide(transaction, operation)
 
 
-async def _execute_group(transaction: PieceExecutor, group: Fields) -> Fields:
+async def _execute_group(transaction: PieceExecutor, group: Operation) -> Result:
     conditions = group.get("compare", [])
     sizes = [_CONDITION_BYTES + _names_bytes(condition) for condition in conditions]
     for piece in _pieces(sizes, KEYS_PER_CHUNK, transaction.chunk_bytes):
@@ -72,24 +71,25 @@ async def _execute_group(transaction: PieceExecutor, group: Fields) -> Fields:
     return {"ok": True, "succeeded": True, "results": await transaction.execute_all(group["do"])}
 
 
-def _names_bytes(condition: Fields) -> int:
+def _names_bytes(condition: Condition) -> int:
     """Return the length of a condition's key, and of the name with which it compares."""
     return len(condition["key"]) + (len(condition["to"]) if type(condition["to"]) is bytes else 0)
 
 
-async def _write_elements(transaction: PieceExecutor, operation: Fields) -> Fields:
+async def _write_elements(transaction: PieceExecutor, operation: Operation) -> Result:
     action = operation["action"]
     lists = {name: items for name in _LISTS if (items := getattr(action, name, None))}
     lengths = [map(len, items) for name, items in lists.items() if name != "scores"]
     sizes = [_ELEMENT_BYTES + size for size in map(sum, zip(*lengths, strict=True))]
-    sums = {"count": 0, "updated": 0}
+    count = updated = 0
     for piece in _pieces(sizes, elements_per_chunk(operation["type"]), transaction.chunk_bytes):
         smaller = replace(action, **{name: items[piece] for name, items in lists.items()})
         result = await transaction.execute_one(operation | {"action": smaller})
         if not result["ok"]:
             return result
-        sums = {name: earlier + result[name] for name, earlier in sums.items()}
-    return result | sums
+        count += result["count"]
+        updated += result["updated"]
+    return result | {"count": count, "updated": updated}
 
 
 def _pieces(sizes: list[int], count_max: int, bytes_max: int) -> Iterator[slice]:
@@ -104,10 +104,11 @@ def _pieces(sizes: list[int], count_max: int, bytes_max: int) -> Iterator[slice]
         yield slice(start, None)
 
 
-async def _remove_range(transaction: PieceExecutor, operation: Fields) -> Fields:
+async def _remove_range(transaction: PieceExecutor, operation: Operation) -> Result:
     if operation["type"] != "zset":  # Trimming a stream takes little work, and has its own limit.
         return await transaction.execute_one(operation)
     action = operation["action"]
+    assert isinstance(action, RemoveRange), "see _DIVIDERS"
     removed = 0
     while True:
         action = replace(action, limit=elements_per_chunk(operation["type"]))
@@ -128,14 +129,15 @@ def remaining_removal(action: RemoveRange, count: int) -> RemoveRange:
     return replace(action, selection=Ranks(first, last))
 
 
-async def _pop(transaction: PieceExecutor, operation: Fields) -> Fields:
+async def _pop(transaction: PieceExecutor, operation: Operation) -> Result:
     action = operation["action"]
+    assert isinstance(action, Pop | PopRandom), "see _DIVIDERS"
     popped = Collected()
     removed = 0
     count_max = elements_per_chunk(operation["type"])
     while True:
         smaller = replace(action, count=min(action.count - removed, count_max))
-        if isinstance(action, PopRandom):
+        if isinstance(smaller, PopRandom):
             smaller = replace(smaller, seed=seed())
         result = await transaction.execute_one(operation | {"action": smaller})
         if is_truncated([result]) and smaller.count > 1:
@@ -153,29 +155,29 @@ async def _pop(transaction: PieceExecutor, operation: Fields) -> Fields:
             count_max = min(2 * count_max, elements_per_chunk(operation["type"]))
 
 
-async def _change_pending(transaction: PieceExecutor, operation: Fields) -> Fields:
+async def _change_pending(transaction: PieceExecutor, operation: Operation) -> Result:
     return await execute_in_pieces(
         transaction.execute_one, operation, transaction.chunk_bytes, transaction.room_bytes
     )
 
 
-async def _read_elements(transaction: PieceExecutor, operation: Fields) -> Fields:
+async def _read_elements(transaction: PieceExecutor, operation: Operation) -> Result:
     counted = await transaction.execute_one(operation | {"action": Count()})
     if not counted["ok"]:
         return counted
 
-    async def request(read: Fields) -> Fields:
+    async def request(read: Operation) -> Result:
         return _succeeded(await transaction.execute_one(read))
 
     reader = Reader(request, operation, 0, transaction.chunk_bytes, transaction.room_bytes)
     return await reader.read(operation["action"])
 
 
-async def _list_keys(transaction: PieceExecutor, operation: Fields) -> Fields:
+async def _list_keys(transaction: PieceExecutor, operation: Operation) -> Result:
     """List keys. A limit of ``RANGE_LIMIT_MAX`` means all keys."""
     if operation.get("limit") != RANGE_LIMIT_MAX:
         return await transaction.execute_one(operation)
-    items: list[Fields] = []
+    items: list[Item] = []
     size = 0
     operation = operation | {"limit": KEYS_PER_CHUNK}
     while True:
@@ -188,8 +190,8 @@ async def _list_keys(transaction: PieceExecutor, operation: Fields) -> Fields:
         operation = operation | {"after": items[-1]["key"]}
 
 
-async def _delete_range(transaction: PieceExecutor, operation: Fields) -> Fields:
-    options = {name: value for name, value in operation.items() if name != "prefix"}
+async def _delete_range(transaction: PieceExecutor, operation: Operation) -> Result:
+    options = without(operation, "prefix")
     prefix = start = operation["prefix"]
     if _succeeded(await transaction.execute_one(key_count(prefix)))["count"] > TRANSACTION_KEYS_MAX:
         raise too_many_keys(TRANSACTION_KEYS_MAX)
@@ -200,7 +202,7 @@ async def _delete_range(transaction: PieceExecutor, operation: Fields) -> Fields
         result = _succeeded(await transaction.execute_one(options | {"start": start, "end": end}))
         deleted += result["deleted"]
         if not listed["more"]:
-            return result | {"deleted": deleted}
+            return {**result, "deleted": deleted}
         start = end
 
 
@@ -211,13 +213,13 @@ def too_many_keys(limit: int) -> TooLarge:
     )
 
 
-def _succeeded(result: Fields) -> Fields:
+def _succeeded(result: Result) -> Result:
     if not result["ok"]:
         raise error_of(result)
     return result
 
 
-_DIVIDERS: Final[dict[object, Any]] = {
+_DIVIDERS: Final[dict[object, Callable[[PieceExecutor, Operation], Awaitable[Result]]]] = {
     "group": _execute_group,
     "collection_read": _read_elements,
     "range": _list_keys,

@@ -10,11 +10,11 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from time import monotonic
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import msgspec
 
-from raftcache.client.raw import Fields, error_of
+from raftcache.client.raw import Operation, Result, error_of
 from raftcache.errors import (
     BadRequest,
     Conflict,
@@ -53,6 +53,7 @@ from raftcache.limits import (
     TRANSACTION_IDLE_MS,
     TRANSACTION_MS_MAX,
 )
+from raftcache.operations import StepName
 from raftcache.store.collections.work import CHUNK_WORK
 
 from .element_reads import check_size, elements_bytes, payload_bytes
@@ -83,12 +84,17 @@ _FREE_FIRST: Final = (
     "The transaction needed memory before its end: put the commands that free memory first, or add"
     " less at once"
 )
-_OMITTED: Final = {"ok": False, "error": TooLarge.code, "message": "reply is full", "applied": "no"}
+_OMITTED: Final[Result] = {
+    "ok": False,
+    "error": TooLarge.code,
+    "message": "reply is full",
+    "applied": "no",
+}
 _encode: Final = msgspec.msgpack.Encoder().encode
 _T = TypeVar("_T")
 
 
-def fits_one_request(operations: list[Fields]) -> bool:
+def fits_one_request(operations: list[Operation]) -> bool:
     """Return whether operations are few and cheap enough for a single log entry."""
     count = count_operations(operations) - (len(operations) == 1)
     return count <= GROUP_OPS_MAX and sum(map(work_of, operations)) <= REQUEST_WORK_MAX
@@ -156,7 +162,7 @@ class LargeTransaction:
         self._databases = databases
         self._context = context
         self._writes = writes
-        self._fields: Fields = {"transaction": secrets.randbelow(SESSION_NUMBER_MAX)}
+        self._fields: Operation = {"transaction": secrets.randbelow(SESSION_NUMBER_MAX)}
         self._count_max = BATCH_OPS_MAX
         """The maximum number of operations in the next chunk. The store may execute fewer."""
         self._reply_bytes = self._reply_memory = 0
@@ -192,12 +198,12 @@ class LargeTransaction:
 
     async def _open(self) -> None:
         locks = self._backend.locks
-        fields: Fields = {"databases": list(self._databases), "read_only": not self._writes}
+        fields: Operation = {"databases": list(self._databases), "read_only": not self._writes}
         while True:
             await locks.await_turn(self._databases if self._writes else ())
             self.unix_ms = unix_ms()
             try:
-                if (await self._step("begin", **fields))["succeeded"]:
+                if (await self._step("begin", fields))["succeeded"]:
                     return
             except (Unsupported, BadRequest) as error:
                 raise Unsupported(_NEEDS_UPGRADE, applied="no") from error
@@ -246,11 +252,11 @@ class LargeTransaction:
             await asyncio.sleep(RENEWAL_SECONDS)
             await self._send_in_background("renew")
 
-    async def _send_in_background(self, step: str) -> None:
+    async def _send_in_background(self, step: StepName) -> None:
         with contextlib.suppress(RequestError):  # The transaction then times out.
             await self._send({"step": step}, self._backend.new_context(), writes=True)
 
-    async def read(self, operations: list[Fields]) -> Results:
+    async def read(self, operations: list[Operation]) -> Results:
         """Return the results of reads. The reply may be truncated after the first key."""
         reads = list(map(_as_page, operations))
         results: Results = []
@@ -263,7 +269,7 @@ class LargeTransaction:
             results += more
         return results
 
-    async def execute(self, operations: list[Fields]) -> Results:
+    async def execute(self, operations: list[Operation]) -> Results:
         """Execute any operations in order, and return their results.
 
         Raises:
@@ -273,7 +279,7 @@ class LargeTransaction:
             self._fields["job_write"] = self._backend.job_writes.kind_of_many(callers, operations)
         return await self.execute_all(operations)
 
-    async def execute_all(self, operations: list[Fields]) -> Results:
+    async def execute_all(self, operations: list[Operation]) -> Results:
         """Like :meth:`execute`, for operations whose kind of write is known."""
         results: Results = []
         while len(results) < len(operations):
@@ -291,17 +297,17 @@ class LargeTransaction:
             results.append(result if "results" in result else self._counted(result))
         return results
 
-    async def execute_one(self, operation: Fields) -> Fields:
+    async def execute_one(self, operation: Operation) -> Result:
         """Send one operation in a separate request, and return its result."""
         [result] = await self._execute_chunk([operation])
         return result
 
-    def _next_chunk(self, operations: list[Fields], start: int) -> list[Fields]:
+    def _next_chunk(self, operations: list[Operation], start: int) -> list[Operation]:
         """Return the operations from ``start`` on that fit into one chunk.
 
         Return an empty list if the first operation must itself be divided.
         """
-        chunk: list[Fields] = []
+        chunk: list[Operation] = []
         size = work = 0
         for operation in operations[start : start + self._count_max]:
             if _may_need_division(operation) or (work := work + work_of(operation)) > CHUNK_WORK:
@@ -311,12 +317,12 @@ class LargeTransaction:
             chunk.append(operation)
         return chunk
 
-    async def _execute_chunk(self, chunk: list[Fields]) -> Results:
+    async def _execute_chunk(self, chunk: list[Operation]) -> Results:
         if self._writes:  # Release the lock early if the commit would be refused.
             self._check_recipient()
         operations = [counted_from(self.unix_ms, operation) for operation in chunk]
         try:
-            reply = await self._step("execute", writes=has_writes(chunk), do=operations)
+            reply = await self._step("execute", {"do": operations}, writes=has_writes(chunk))
         except OverQuota as error:
             error.extra["advice"] = _FREE_FIRST
             raise
@@ -327,7 +333,7 @@ class LargeTransaction:
         self._count_max = min(BATCH_OPS_MAX, 2 * executed)
         return results
 
-    def _counted(self, result: Fields) -> Fields:
+    def _counted(self, result: Result) -> Result:
         self._reply_bytes += payload_bytes(result)
         self._reply_memory += (size := elements_bytes(result))
         if self.room_bytes is not None:
@@ -338,10 +344,12 @@ class LargeTransaction:
         check_size(self._reply_memory)
         return result
 
-    async def _step(self, step: str, *, writes: bool = True, **fields: Any) -> Fields:
+    async def _step(
+        self, step: StepName, fields: Operation | None = None, *, writes: bool = True
+    ) -> Result:
         """Send a step that precedes the commit. It changes no key, even if it times out."""
         try:
-            return await self._send({"step": step, **fields}, self._context, writes=writes)
+            return await self._send({"step": step, **(fields or {})}, self._context, writes=writes)
         except (SessionExpired, StaleSeq) as error:
             raise Conflict(str(error)) from error
         except RequestError as error:
@@ -352,14 +360,14 @@ class LargeTransaction:
                 f"a step before the commit has failed: {error.code}", applied="no"
             ) from error
 
-    async def _send(self, fields: Fields, context: CommandContext, *, writes: bool) -> Fields:
+    async def _send(self, fields: Operation, context: CommandContext, *, writes: bool) -> Result:
         backend = self._backend
         send = partial(backend.send, TRANSACTION_OP, self._fields | fields, context, writes=writes)
         context.deadline.begin_request()
         return await backend.quorum.retry(send, context, writes=writes)
 
 
-def _may_need_division(operation: Fields) -> bool:
+def _may_need_division(operation: Operation) -> bool:
     """Return whether an operation is a ``group`` that may be too large for one chunk.
 
     The store can't stop in the middle of a group, so the gateway has to divide it.
@@ -374,7 +382,7 @@ def _may_need_division(operation: Fields) -> bool:
     return is_bulk or sum(map(returns_string, inner)) > 1
 
 
-def _as_page(read: Fields) -> Fields:
+def _as_page(read: Operation) -> Operation:
     """Limit a range read to one page.
 
     Inside a transaction, a limit of ``RANGE_LIMIT_MAX`` would ask for all keys of the range.

@@ -7,7 +7,7 @@ exceeds them is still returned, so each reply has at least one entry.
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.gateway.redis.limits import (
     CONNECTIONS_BYTES_MAX,
     ELEMENT_OVERHEAD_BYTES,
@@ -17,7 +17,7 @@ from raftcache.gateway.redis.limits import (
 
 REDUCED_REPLY_BYTES: Final = TRANSACTION_REPLY_BYTES_MAX // 4
 """The size of a reply that can't be complete anyway. More would only hold a lock for longer."""
-SKIPPED: Final = {"ok": True, "count": 0, "unmet": None, "is_skipped": True}
+SKIPPED: Final[Result] = {"ok": True, "count": 0, "unmet": None, "is_skipped": True}
 """The result for a stream that was not read, because earlier streams have filled the reply."""
 
 
@@ -43,7 +43,7 @@ def has_enough(room_bytes: int | None, size: int, count: int, remaining: int) ->
 
 
 async def fits_whole(
-    execute: Callable[[Fields], Awaitable[Fields]], key: bytes, room_bytes: int | None
+    execute: Callable[[Operation], Awaitable[Result]], key: bytes, room_bytes: int | None
 ) -> bool:
     """Return whether all entries of a stream fit. This overrules the estimate of ``has_enough``."""
     if room_bytes is None:

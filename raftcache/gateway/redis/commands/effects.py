@@ -5,11 +5,10 @@ further operations (``do``).
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import chain, repeat
 from operator import itemgetter
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import TooLarge
 from raftcache.gateway.redis.limits import SHORT_ARGUMENT_BYTES
 from raftcache.limits import RANGE_LIMIT_MAX
@@ -18,6 +17,7 @@ from raftcache.store.collections.actions import (
     DELIVERIES,
     ELEMENTS_MAX,
     AddEntry,
+    AutoClaim,
     DeleteConsumer,
     Deliver,
     Increment,
@@ -37,15 +37,31 @@ _WRITING: Final = WRITE_OPS | {"batch", "txn"}
 """The operations that write. The gateway uses ``batch`` and ``txn`` only for a chunked flush."""
 _DATABASES: Final = {prefix: number for number, prefix in enumerate(REDIS_PREFIXES)}
 _IS_OK: Final = itemgetter("ok")
+_Removable: TypeAlias = Literal["op", "prefix", "prev", "only", "if_ttl", "unix_ms"]
 
 
-def takes_new_entries(operation: Fields) -> bool:
+def takes_new_entries(operation: Operation) -> bool:
     """Return whether an operation belongs to ``XREADGROUP`` with the ID ``>``."""
     action = operation.get("action")
     return type(action) is Deliver and action.after is None
 
 
-def flattened(operations: Iterable[Fields]) -> Iterator[Fields]:
+def delivery_of(operation: Operation) -> Deliver | AutoClaim:
+    """Return the action of an operation of ``XREADGROUP`` or ``XAUTOCLAIM``."""
+    action = operation["action"]
+    assert isinstance(action, Deliver | AutoClaim), "the caller has selected a delivery"
+    return action
+
+
+def without(operation: Operation, *names: _Removable) -> Operation:
+    """Return a copy of an operation without some of its fields."""
+    rest = operation.copy()
+    for name in names:
+        rest.pop(name, None)
+    return rest
+
+
+def flattened(operations: Iterable[Operation]) -> Iterator[Operation]:
     """Yield operations in order, each group before the operations in it."""
     for operation in operations:
         yield operation
@@ -53,7 +69,7 @@ def flattened(operations: Iterable[Fields]) -> Iterator[Fields]:
             yield from flattened(operation["do"])
 
 
-def has_writes(operations: list[Fields]) -> bool:
+def has_writes(operations: list[Operation]) -> bool:
     """Return whether operations can change keys."""
     return any(
         has_writes(operation["do"]) if "do" in operation else operation["op"] in _WRITING
@@ -61,12 +77,12 @@ def has_writes(operations: list[Fields]) -> bool:
     )
 
 
-def only_sets(operations: list[Fields]) -> bool:
+def only_sets(operations: list[Operation]) -> bool:
     """Return whether all operations are ``set``."""
     return all(operation["op"] == "set" for operation in operations)
 
 
-def is_pop(operation: Fields) -> bool:
+def is_pop(operation: Operation) -> bool:
     """Return whether an operation takes elements, so that its result may be too large.
 
     The work of removing a consumer's pending entries counts like a result.
@@ -77,12 +93,12 @@ def is_pop(operation: Fields) -> bool:
     return isinstance(action, Pop | PopRandom) and action.returns and not operation.get("quiet")
 
 
-def returns_string(operation: Fields) -> bool:
+def returns_string(operation: Operation) -> bool:
     """Return whether the result of an operation has the value of its key."""
     return operation["op"] == "get" or "prev" in operation
 
 
-def uses_request_budget(operation: Fields) -> bool:
+def uses_request_budget(operation: Operation) -> bool:
     """Return whether an operation counts towards a request's limits on returned or deleted data."""
     is_bulk = operation["op"] in ("range", "delete_range", "collection_read")
     if type(operation.get("action")) is RemoveRange:
@@ -90,21 +106,26 @@ def uses_request_budget(operation: Fields) -> bool:
     return is_bulk or returns_string(operation) or is_pop(operation)
 
 
-def keys_of(operations: Iterable[Fields]) -> Iterator[bytes]:
+def keys_of(operations: Iterable[Operation]) -> Iterator[bytes]:
     """Yield the keys of operations, and of the operations and conditions in them."""
     for operation in operations:
-        yield from (operation[name] for name in ("key", "target") if name in operation)
+        if "key" in operation:
+            yield operation["key"]
+        if "target" in operation:
+            yield operation["target"]
         yield from operation.get("others", ())
-        yield from keys_of((*operation.get("compare", ()), *operation.get("do", ())))
+        for condition in operation.get("compare", ()):
+            yield condition["key"]
+        yield from keys_of(operation.get("do", ()))
 
 
-def prefixes_of(operations: list[Fields]) -> tuple[bytes, ...]:
+def prefixes_of(operations: list[Operation]) -> tuple[bytes, ...]:
     """Return the prefixes of the ranges that operations list or delete."""
     return tuple({part["prefix"] for part in flattened(operations) if "prefix" in part})
 
 
-def databases_of(operations: list[Fields]) -> set[int]:
-    """Return the databases of the keys and ranges in operations or conditions."""
+def databases_of(operations: list[Operation]) -> set[int]:
+    """Return the databases of the keys and ranges in operations."""
     return databases_named((*keys_of(operations), *prefixes_of(operations)))
 
 
@@ -114,7 +135,7 @@ def databases_named(names: Iterable[bytes]) -> set[int]:
     return {_DATABASES[prefix] for prefix in prefixes & _DATABASES.keys()}
 
 
-def stored_keys(operations: list[Fields]) -> list[bytes]:
+def stored_keys(operations: list[Operation]) -> list[bytes]:
     """Return the keys that operations write regardless of the keys' current values."""
     return [
         operation["key"]
@@ -129,7 +150,7 @@ def _always_stores(action: object) -> bool:
     return isinstance(action, Push | AddEntry) and not action.if_exists
 
 
-def created_keys(operations: list[Fields]) -> list[bytes]:
+def created_keys(operations: list[Operation]) -> list[bytes]:
     """Return the keys of the hashes, sets and sorted sets that operations create if missing.
 
     For example, the key of ``HSET`` is included, but not the key of ``ZADD XX`` or ``LPUSH``.
@@ -143,7 +164,7 @@ def _adds_members(action: object) -> bool:
     return isinstance(action, Put | Increment)
 
 
-def deleted_or_expiring_keys(operations: list[Fields]) -> list[bytes]:
+def deleted_or_expiring_keys(operations: list[Operation]) -> list[bytes]:
     """Return the keys that operations unconditionally delete or set an expiry time for.
 
     Such a key is sure to change if it exists.
@@ -151,11 +172,11 @@ def deleted_or_expiring_keys(operations: list[Fields]) -> list[bytes]:
     return [
         part["key"]
         for part in operations
-        if part["op"] in ("delete", "set_deadline") and part.keys().isdisjoint(("if_ttl", "only"))
+        if part["op"] in ("delete", "set_deadline") and not ("if_ttl" in part or "only" in part)
     ]
 
 
-def first_uses(operations: list[Fields]) -> dict[bytes, str]:
+def first_uses(operations: list[Operation]) -> dict[bytes, str]:
     """Return the name of the first operation on each key.
 
     A ``set`` that needs the previous value or TTL is reported as ``get``.
@@ -175,7 +196,7 @@ def first_uses(operations: list[Fields]) -> dict[bytes, str]:
     return uses
 
 
-def count_operations(operations: Sequence[Fields]) -> int:
+def count_operations(operations: Sequence[Operation]) -> int:
     """Count operations and conditions, as the limit of a request does."""
     groups = [operation for operation in operations if operation["op"] == "group"]
     return len(operations) + sum(
@@ -183,20 +204,20 @@ def count_operations(operations: Sequence[Fields]) -> int:
     )
 
 
-def work_of(operation: Fields) -> int:
+def work_of(operation: Operation) -> int:
     """Estimate the work of an operation at a node, in writes of short strings."""
     if "do" in operation:
         return len(operation.get("compare", ())) + sum(map(work_of, operation["do"]))
     return action_work(operation.get("type"), operation["action"]) if "action" in operation else 1
 
 
-def names_too_many_elements(operation: Fields) -> bool:
+def names_too_many_elements(operation: Operation) -> bool:
     """Return whether the nodes would refuse an operation for the number of its elements."""
     action = operation.get("action")
     return len(getattr(action, "members", ()) or getattr(action, "elements", ())) > ELEMENTS_MAX
 
 
-def needs_large_transaction(operations: list[Fields], results: list[Fields]) -> bool:
+def needs_large_transaction(operations: list[Operation], results: list[Result]) -> bool:
     """Return whether operations have exceeded a limit of their request, and changed nothing."""
     if has_writes(operations):
         return len(results) == 1 and is_truncated(results)
@@ -216,29 +237,31 @@ def carried_bytes(arguments: Iterable[bytes]) -> int:
     return sum([size for size in map(len, arguments) if size > SHORT_ARGUMENT_BYTES])
 
 
-def has_absolute_expiry(operations: Sequence[Fields]) -> bool:
-    """Return whether operations set an absolute expiry time. For speed, no loop is in Python."""
-    nested = list(chain.from_iterable(filter(None, map(dict.get, operations, repeat("do")))))
-    is_set = any(map(dict.get, operations, repeat("unix_ms")))
-    return is_set or (bool(nested) and has_absolute_expiry(nested))
+def has_absolute_expiry(operations: Sequence[Operation]) -> bool:
+    """Return whether operations set an absolute expiry time."""
+    for operation in operations:
+        if "unix_ms" in operation or ("do" in operation and has_absolute_expiry(operation["do"])):
+            return True
+    return False
 
 
-def counted_from(unix_ms: int, operation: Fields) -> Fields:
+def counted_from(unix_ms: int, operation: Operation) -> Operation:
     """Return the operation with its absolute expiry times as TTLs relative to ``unix_ms``."""
     if "do" in operation:
         return operation | {"do": [counted_from(unix_ms, part) for part in operation["do"]]}
     if "unix_ms" in operation:
-        least_ms = min(0, operation["ttl_ms"])  # At 0 the key expires, and below 0 it is deleted.
+        # At 0 the key expires, and below 0 it is deleted.
+        least_ms = min(0, operation["ttl_ms"] or 0)
         return operation | {"ttl_ms": max(least_ms, operation["unix_ms"] - unix_ms)}
     return operation
 
 
-def bytes_of(operations: list[Fields]) -> int:
+def bytes_of(operations: list[Operation]) -> int:
     """Return the length of the keys and strings in operations that are not groups."""
     return sum([len(part.get("key", b"")) + len(part.get("value", b"")) for part in operations])
 
 
-def is_truncated(results: list[Fields]) -> bool:
+def is_truncated(results: list[Result]) -> bool:
     """Return whether reads may have failed because the reply to their request was full."""
     return not all(map(_IS_OK, results)) and any(
         result.get("error") == TooLarge.code for result in results

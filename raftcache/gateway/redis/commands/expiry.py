@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.gateway.redis.resp.replies import Reply, ReplyError, shown
 from raftcache.limits import INT64_MAX, INT64_MIN
 
@@ -31,7 +31,7 @@ DELETE_IF_PAST: Final = frozenset({"expireat", "pexpireat", "getex"})
 
 def deadline(
     key: bytes, unit: Unit, text: bytes, arguments: Arguments, least: int = INT64_MIN
-) -> Fields:
+) -> Operation:
     """Return the operation that sets a deadline. One in the past deletes the key."""
     given_ms = integer(text) * unit.ms
     now_ms = unix_ms()
@@ -48,10 +48,10 @@ def expire_if_late(plan: Plan, arrival_ms: int) -> None:
     """Turn a deletion into an expiry if its time was still ahead when the command arrived."""
     for operation in flattened(plan.operations):
         if operation.get("unix_ms", 0) > arrival_ms:
-            operation["ttl_ms"] = max(0, operation["ttl_ms"])
+            operation["ttl_ms"] = max(0, operation["ttl_ms"] or 0)
 
 
-def no_deadline(key: bytes) -> Fields:
+def no_deadline(key: bytes) -> Operation:
     """Return the operation that removes a deadline."""
     return {"op": "set_deadline", "key": key, "ttl_ms": None, "if_ttl": True}
 

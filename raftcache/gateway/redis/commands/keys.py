@@ -1,8 +1,9 @@
 """The commands that test, measure, delete, rename and copy keys."""
 
 from itertools import zip_longest
+from typing import Literal
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Item, Operation, OperationName, Result
 from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError, Status, shown
 from raftcache.sizing import DEADLINE_BYTES, RECORD_BYTES
 
@@ -10,9 +11,13 @@ from .databases import Database
 from .plans import SYNTAX_ERROR, Arguments, Plan, Results, constant, integer, numbered, wrong_arity
 
 
-def count(op: str, field: str, database: Database, arguments: Arguments) -> Plan:
+def count(
+    op: OperationName, field: Literal["found", "deleted"], database: Database, arguments: Arguments
+) -> Plan:
     """``DEL``, ``EXISTS`` and ``TOUCH``: an operation for each key, and the sum of a result."""
-    operations = [{"op": op, "key": database.lookup(name)} for name in arguments[1:]]
+    operations: list[Operation] = [
+        {"op": op, "key": database.lookup(name)} for name in arguments[1:]
+    ]
 
     def reply(results: Results) -> Reply:
         return sum(result[field] if result["ok"] else 1 for result in results)
@@ -20,7 +25,7 @@ def count(op: str, field: str, database: Database, arguments: Arguments) -> Plan
     return Plan(operations, reply, any_type=True)
 
 
-def type_of(found: Fields) -> bytes:
+def type_of(found: Result | Item) -> bytes:
     """Return the type of a key, by the result of ``stat`` or its item in a listing."""
     name: str = found.get("type") or "string"
     return name.encode()
@@ -66,14 +71,20 @@ def rename(database: Database, arguments: Arguments, *, replace: bool) -> Plan:
             return ReplyError("ERR no such key")
         return OK if replace else int(results[0]["copied"])
 
-    operation = {"op": "copy", "key": key, "target": target, "move": True, "replace": replace}
+    operation: Operation = {
+        "op": "copy",
+        "key": key,
+        "target": target,
+        "move": True,
+        "replace": replace,
+    }
     return Plan([operation], reply)
 
 
-def _copy_to_other(key: bytes, target: bytes, **options: bool) -> Plan:
+def _copy_to_other(key: bytes, target: bytes, options: Operation) -> Plan:
     if key == target:
         raise ReplyError("ERR source and destination objects are the same")
-    operation = {"op": "copy", "key": key, "target": target, **options}
+    operation: Operation = {"op": "copy", "key": key, "target": target, **options}
     return Plan([operation], lambda results: int(results[0]["copied"]))
 
 
@@ -83,7 +94,7 @@ def move(database: Database, arguments: Arguments) -> Plan:
     key = database.lookup(arguments[1])
     if not key.startswith(database.prefix):
         return constant(0)
-    return _copy_to_other(key, other.key(arguments[1]), move=True, replace=False)
+    return _copy_to_other(key, other.key(arguments[1]), {"move": True, "replace": False})
 
 
 def copy(database: Database, arguments: Arguments) -> Plan:
@@ -98,4 +109,6 @@ def copy(database: Database, arguments: Arguments) -> Plan:
             other = numbered(database, number)
         else:
             raise ReplyError(SYNTAX_ERROR)
-    return _copy_to_other(database.lookup(arguments[1]), other.key(arguments[2]), replace=replace)
+    return _copy_to_other(
+        database.lookup(arguments[1]), other.key(arguments[2]), {"replace": replace}
+    )

@@ -11,9 +11,10 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from raftcache.client.raw import Fields, error_of
+from raftcache.client.raw import Condition, Operation, Result, error_of
 from raftcache.gateway.redis.resp.replies import NULL_ARRAY, OK, Reply, ReplyError
 from raftcache.limits import INT64_MAX, INT64_MIN
+from raftcache.operations import ConditionField
 
 from .databases import Database
 from .effects import has_writes
@@ -21,7 +22,7 @@ from .error_replies import reply_of
 
 Arguments: TypeAlias = list[bytes]
 """A command, with its name first."""
-Results: TypeAlias = list[Fields]
+Results: TypeAlias = list[Result]
 
 SYNTAX_ERROR: Final = "ERR syntax error"
 NOT_AN_INTEGER: Final = "ERR value is not an integer or out of range"
@@ -32,7 +33,7 @@ _INTEGER: Final = re.compile(rb"0|-?[1-9][0-9]{0,18}")
 class Plan(msgspec.Struct, frozen=True):
     """Operations that are executed in order and atomically, and the reply to their results."""
 
-    operations: list[Fields]
+    operations: list[Operation]
     reply: Callable[[Results], Reply]
     """Gets the results if no operation has failed."""
     expected: Mapping[str, str] | None = None
@@ -56,7 +57,7 @@ class Plan(msgspec.Struct, frozen=True):
                 return self._failure(result, results)
         return self.reply(results)
 
-    def _failure(self, result: Fields, results: Results) -> Reply:
+    def _failure(self, result: Result, results: Results) -> Reply:
         if self.expected is not None and result["error"] in self.expected and "type" not in result:
             return ReplyError(self.expected[result["error"]])
         error = error_of(result)
@@ -87,12 +88,12 @@ def ok(_results: Results) -> Reply:
     return OK
 
 
-def condition(key: bytes, field: str, value: object) -> Fields:
+def condition(key: bytes, field: ConditionField, value: bytes | int) -> Condition:
     """Return the condition that a field of a key has a value."""
     return {"key": key, "field": field, "cmp": "=", "to": value}
 
 
-def guarded(conditions: list[Fields], plan: Plan, otherwise: Reply) -> Plan:
+def guarded(conditions: list[Condition], plan: Plan, otherwise: Reply) -> Plan:
     """Return a plan that is executed only if the conditions hold."""
     return Plan(
         [{"op": "group", "compare": conditions, "do": plan.operations}],
@@ -102,7 +103,7 @@ def guarded(conditions: list[Fields], plan: Plan, otherwise: Reply) -> Plan:
     )
 
 
-def transaction(conditions: list[Fields], plans: list[Plan]) -> Plan:
+def transaction(conditions: list[Condition], plans: list[Plan]) -> Plan:
     """Return the plan of ``EXEC``: the replies of several plans, whose failures undo nothing."""
 
     def reply(results: Results) -> Reply:
@@ -114,7 +115,7 @@ def transaction(conditions: list[Fields], plans: list[Plan]) -> Plan:
     return Plan([{"op": "group", "compare": conditions, "do": operations}], reply)
 
 
-def answers_of(plans: list[Plan], results: Iterator[Fields]) -> list[Reply]:
+def answers_of(plans: list[Plan], results: Iterator[Result]) -> list[Reply]:
     """Return the replies of consecutive plans, which take their results from an iterator."""
     return [plan.answer(list(islice(results, len(plan.operations)))) for plan in plans]
 

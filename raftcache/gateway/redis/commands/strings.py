@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Condition, Operation
 from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError
 from raftcache.limits import INT64_MIN, TTL_MS_MAX
 
@@ -48,12 +48,12 @@ _OLD_VALUE_OMITTED: Final = (
 _NOBODYS_VALUE: Final = secrets.token_bytes(16)
 
 
-def _is_string(key: bytes) -> Fields:
+def _is_string(key: bytes) -> Condition:
     """Return the condition that a key exists and is no collection: only strings have a value."""
     return {"key": key, "field": "value", "cmp": "!=", "to": _NOBODYS_VALUE}
 
 
-def _if_string(key: bytes, operations: list[Fields]) -> Plan:
+def _if_string(key: bytes, operations: list[Operation]) -> Plan:
     if not operations:
         return constant(OK)
     return guarded([_is_string(key)], Plan(operations, ok), None)
@@ -100,7 +100,7 @@ def get(database: Database, arguments: Arguments) -> Plan:
 
 def mget(database: Database, arguments: Arguments) -> Plan:
     """``MGET key [key ...]``."""
-    gets = [{"op": "get", "key": database.lookup(name)} for name in arguments[1:]]
+    gets: list[Operation] = [{"op": "get", "key": database.lookup(name)} for name in arguments[1:]]
     return Plan(gets, lambda results: [result.get("value") for result in results], any_type=True)
 
 
@@ -146,7 +146,7 @@ def strlen(database: Database, arguments: Arguments) -> Plan:
     return _by_size(database.lookup(arguments[1]), lambda size: size or 0)
 
 
-def _set(database: Database, name: bytes, value: bytes) -> Fields:
+def _set(database: Database, name: bytes, value: bytes) -> Operation:
     return {"op": "set", "key": database.key(name), "value": database.checked(value)}
 
 
@@ -170,7 +170,7 @@ def set_(database: Database, arguments: Arguments) -> Plan:
     return plan
 
 
-def _set_and_get(operations: list[Fields], options: Collection[bytes]) -> Plan:
+def _set_and_get(operations: list[Operation], options: Collection[bytes]) -> Plan:
     """Return the plan of ``SET`` with ``GET``, which leaves a collection as it is."""
     write, *endings = operations
     key = write["key"]
@@ -208,13 +208,16 @@ def _options(arguments: Arguments, flags: Collection[bytes]) -> dict[bytes, byte
     return options
 
 
-def _expiring(write: Fields, option: bytes, time: bytes, arguments: Arguments) -> list[Fields]:
+def _expiring(
+    write: Operation, option: bytes, time: bytes, arguments: Arguments
+) -> list[Operation]:
     """Return the operations of a write with a deadline; usually one."""
     ending = deadline(write["key"], UNITS[option], time, arguments, least=1)
-    if "unix_ms" in ending or ending["ttl_ms"] > TTL_MS_MAX:
+    ttl_ms = ending["ttl_ms"] or 0
+    if "unix_ms" in ending or ttl_ms > TTL_MS_MAX:
         # Unlike with EXPIREAT, a time in the past is an expiry and no deletion.
-        return [write, ending | {"ttl_ms": max(0, ending["ttl_ms"])}]
-    return [{**write, "ttl_ms": ending["ttl_ms"]}]
+        return [write, ending | {"ttl_ms": max(0, ttl_ms)}]
+    return [{**write, "ttl_ms": ttl_ms}]
 
 
 def setex(option: bytes, database: Database, arguments: Arguments) -> Plan:
@@ -261,7 +264,7 @@ def setrange(database: Database, arguments: Arguments) -> Plan:
     if offset + len(value) > _REDIS_VALUE_BYTES_MAX:
         error = ReplyError("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
         return _by_size(database.lookup(arguments[1]), lambda _size: error)
-    operation = {**_set(database, arguments[1], value), "op": "append", "offset": offset}
+    operation: Operation = {**_set(database, arguments[1], value), "op": "append", "offset": offset}
     return Plan([operation], _size, _SIZE_ERRORS)
 
 
@@ -270,11 +273,20 @@ def incr(sign: int, database: Database, arguments: Arguments) -> Plan:
     by = integer(arguments[2]) if len(arguments) > 2 else 1
     if sign < 0 and by == INT64_MIN:
         raise ReplyError("ERR decrement would overflow")
-    operation = {"op": "incr", "key": database.key(arguments[1]), "by": sign * by, "strict": True}
+    operation: Operation = {
+        "op": "incr",
+        "key": database.key(arguments[1]),
+        "by": sign * by,
+        "strict": True,
+    }
     return Plan([operation], _value, _INTEGER_ERRORS)
 
 
 def incrbyfloat(database: Database, arguments: Arguments) -> Plan:
     """``INCRBYFLOAT key increment``."""
-    operation = {"op": "incr_float", "key": database.key(arguments[1]), "by": arguments[2]}
+    operation: Operation = {
+        "op": "incr_float",
+        "key": database.key(arguments[1]),
+        "by": arguments[2],
+    }
     return Plan([operation], _value, _FLOAT_ERRORS)

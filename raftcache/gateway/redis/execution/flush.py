@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final
 
 from raftcache.client import raw
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.errors import RequestError, Unsupported
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -39,8 +39,8 @@ async def run(gateway: GatewayState, plan: Plan, context: CommandContext) -> Rep
 
 
 async def _flush(
-    backend: Backend, deletions: list[Fields], context: CommandContext
-) -> list[Fields]:
+    backend: Backend, deletions: list[Operation], context: CommandContext
+) -> list[Operation]:
     """Flush prefixes together, and return the deletions that need chunks.
 
     The nodes refuse a database with too many keys of native work queues. They refuse any flush

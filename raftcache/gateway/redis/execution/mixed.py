@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.client.raw import Fields, error_of
+from raftcache.client.raw import Condition, Operation, Result, error_of
 from raftcache.errors import RequestError, Unreachable
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
 from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS, Outcome, count_sharing
@@ -60,7 +60,7 @@ async def execute(
     plan can still run later as a large transaction.
     """
     keys = _read_keys(plans)
-    reads = [{"op": "stat", "key": key} for key in keys]
+    reads: list[Operation] = [{"op": "stat", "key": key} for key in keys]
     try:
         stats = await backend.execute(reads, context) if keys else []
     except PARTIAL_REFUSALS:
@@ -74,7 +74,7 @@ async def execute(
     if len(plans) <= least:
         return 0, []
     keys = _read_keys(plans)
-    small = [
+    small: list[Condition] = [
         {"key": key, "field": "size", "cmp": "<", "to": _grown(found[key]) + 1} for key in keys
     ]
     outcome = await _commit(backend, plans, small, result_bytes, context)
@@ -86,13 +86,13 @@ async def execute(
 async def _commit(
     backend: Backend,
     plans: list[Plan],
-    conditions: list[Fields],
+    conditions: list[Condition],
     result_bytes: int,
     context: CommandContext,
 ) -> Outcome | None:
     """Execute plans if the conditions are true. Otherwise, return None."""
     operations = [operation for plan in plans for operation in plan.operations]
-    group = {"op": "group", "compare": conditions, "do": operations}
+    group: Operation = {"op": "group", "compare": conditions, "do": operations}
     # Scale the size with the expected results, so that merged requests also keep the read limit.
     size = max(
         len(msgspec.msgpack.encode(group)), result_bytes * BYTES_MAX // SHARED_COMMIT_READ_BYTES_MAX
@@ -107,13 +107,13 @@ async def _commit(
     return result["results"] if result["succeeded"] else None
 
 
-def _grown(stat: Fields) -> int:
+def _grown(stat: Result) -> int:
     """Return the size to which a key may grow before the commit without failing its condition."""
     size: int = stat.get("size") or 0
     return size + size // 4 + (_GROWTH_BYTES if stat.get("type") else _NUMBER_BYTES)
 
 
-def _size_of(stat: Fields) -> int:
+def _size_of(stat: Result) -> int:
     """Return an upper bound for the result of reading a whole key.
 
     Each added element is assumed to have at least one byte.
@@ -147,7 +147,7 @@ def _fitting(plans: list[Plan], sizes: dict[bytes, int]) -> tuple[list[Plan], in
     return plans, total
 
 
-def _size_after(operation: Fields, size: int) -> int:
+def _size_after(operation: Operation, size: int) -> int:
     """Return an upper bound for the size of a key after an operation."""
     name = operation["op"]
     if name in _KEEP_SIZE:
@@ -159,7 +159,7 @@ def _size_after(operation: Fields, size: int) -> int:
     return ELEMENT_BYTES_MAX
 
 
-def _copies_of_elements(operation: Fields) -> int:
+def _copies_of_elements(operation: Operation) -> int:
     """Return how often an operation may return each element of a collection."""
     if operation["op"] != "collection_read":
         return int(is_pop(operation))
@@ -171,7 +171,7 @@ def _copies_of_elements(operation: Fields) -> int:
     return int(not isinstance(action, Count))
 
 
-def _keys(operation: Fields) -> list[bytes]:
+def _keys(operation: Operation) -> list[bytes]:
     return [operation["key"], *operation.get("others", ())]
 
 

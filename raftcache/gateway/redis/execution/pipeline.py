@@ -14,7 +14,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import RequestError, TooLarge, Unreachable
 from raftcache.gateway.redis.backend.backend import COMMON_LANES, OPERATIONS_MAX, lane_of
 from raftcache.gateway.redis.backend.batches import (
@@ -169,7 +169,7 @@ class Pipeline:
         self._client.context.is_divisible = len(self._sent) > 1
         self._backend.submit(operations, lane, size, self._on_outcome, self._client.context)
 
-    def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Fields]]:
+    def _of_lane(self, lane: Lane) -> tuple[list[Plan], list[Operation]]:
         """Return the leading plans that can be batched as ``lane``, and their operations."""
         steps: Any = self.steps
         if lane in _COMMON_NAMES and set(map(type, steps)) == {Plan}:  # The common case.
@@ -345,7 +345,7 @@ def _sharing_commit(steps: Iterable[Work]) -> list[Plan | ScriptCommand]:
     return sharing
 
 
-def _can_join(operations: list[Fields], lane: Lane) -> bool:
+def _can_join(operations: list[Operation], lane: Lane) -> bool:
     """Return whether a plan can share a request of this lane with the plans before it."""
     if lane is not Lane.POPS:
         return lane_of(operations) is lane
@@ -369,7 +369,7 @@ def _exceeded_size_limit(plan: Plan, outcome: Outcome) -> bool:
     return isinstance(outcome, TooLarge)
 
 
-def _executed(plans: list[Plan], results: list[Fields], lane: Lane) -> list[Plan]:
+def _executed(plans: list[Plan], results: list[Result], lane: Lane) -> list[Plan]:
     """Return the plans that were executed before the reply was full. The rest are retried."""
     count = count_executed(results) if lane is Lane.POPS else len(results)
     end = 0

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Result
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.commands.error_replies import reply_of
@@ -63,7 +63,7 @@ async def _watch(client: ClientState, names: list[bytes], *, had_failed: bool) -
     if len(session.watch_tokens) + len(keys) > WATCHED_KEYS_MAX:
         raise ReplyError(f"ERR a connection can watch at most {WATCHED_KEYS_MAX} keys")
 
-    def keep(results: list[Fields]) -> Reply:
+    def keep(results: list[Result]) -> Reply:
         session.watch_tokens.update(zip(keys, [result["mark"] for result in results], strict=True))
         session.watch_tokens_bytes += sum(map(len, keys)) + 2 * ARGUMENT_OVERHEAD_BYTES * len(keys)
         session.has_failed_watch = had_failed

@@ -6,7 +6,7 @@ A busy worker sends no pop, but it keeps the connection on which it has taken it
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.gateway.redis.commands.effects import flattened
 from raftcache.job_systems.queues import REPORTED_BYTES_MAX, has_replies
 from raftcache.operations import REDIS_ENTRIES_MAX, ConnectedCount
@@ -47,13 +47,13 @@ class ConnectedWorkers:
         elif source.type != "list" or not has_replies(_database_and_name(source.key)[1]):
             self._add_source(caller, source)
 
-    def note_operation(self, caller: Caller, operation: Fields) -> None:
+    def note_operation(self, caller: Caller, operation: Operation) -> None:
         """Record that a client asks for a job, if this operation does that."""
         if type(operation.get("action")) in TAKING_ACTIONS:
             self.note(caller, _source_of(operation))
 
     def note_scripts(
-        self, scripts: Iterable[tuple[Caller, Iterable[bytes]]], writes: list[Fields]
+        self, scripts: Iterable[tuple[Caller, Iterable[bytes]]], writes: list[Operation]
     ) -> None:
         """Attribute the merged writes of several scripts by the keys that each script declares.
 
@@ -96,7 +96,7 @@ class ConnectedWorkers:
             self._uncounted.add(caller)
 
 
-def _source_of(operation: Fields) -> Source:
+def _source_of(operation: Operation) -> Source:
     return Source(operation["key"], operation["type"], getattr(operation["action"], "group", b""))
 
 

@@ -14,7 +14,7 @@ from operator import attrgetter
 from time import monotonic
 from typing import Final, NamedTuple, TypeAlias
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import Overloaded, OverQuota, RequestError
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS, flattened
 from raftcache.gateway.redis.resp.replies import Reply, encode
@@ -50,7 +50,7 @@ _PUSHES: Final = (actions.Push, actions.Insert)
 _STRING_WRITES: Final = ("set", "incr")
 _ELEMENT_BYTES: Final = 8_192
 """How much of each end of an element is examined."""
-_Deliver: TypeAlias = Callable[[list[Fields] | RequestError], None]
+_Deliver: TypeAlias = Callable[[list[Result] | RequestError], None]
 
 
 class _Write(NamedTuple):
@@ -70,14 +70,14 @@ class JobWrites:
         self._refused: dict[int, Caller] = {}
         """The callers whose writes have waited for memory most recently, by the write's hash."""
 
-    def observe(self, caller: Caller, operations: list[Fields], deliver: _Deliver) -> _Deliver:
+    def observe(self, caller: Caller, operations: list[Operation], deliver: _Deliver) -> _Deliver:
         """Like :meth:`note_workers`. Return a replacement for ``deliver`` that sees the outcome."""
         removed_earlier = caller.worker.removed_from
         self.note_workers((caller,), operations)
         if caller.worker.removed_from is None or caller.worker.is_recognized:
             return deliver
 
-        def note_and_deliver(outcome: list[Fields] | RequestError) -> None:
+        def note_and_deliver(outcome: list[Result] | RequestError) -> None:
             if isinstance(outcome, list) and _has_effect(outcome):
                 self.count_requeued_jobs(caller, operations, outcome)
             else:
@@ -86,7 +86,7 @@ class JobWrites:
 
         return note_and_deliver
 
-    def note_workers(self, callers: Callers, operations: list[Fields]) -> None:
+    def note_workers(self, callers: Callers, operations: list[Operation]) -> None:
         """Record what the operations show about their callers.
 
         This runs for every write, so it examines only the few operations that can show anything.
@@ -134,7 +134,7 @@ class JobWrites:
                 caller.worker.recognize()
 
     def count_requeued_jobs(
-        self, caller: Caller, operations: list[Fields], results: list[Fields]
+        self, caller: Caller, operations: list[Operation], results: list[Result]
     ) -> None:
         """After a write, record whether a scheduler has added as many jobs as it has removed."""
         if caller.worker.removed_from is None or caller.worker.is_recognized:
@@ -146,7 +146,7 @@ class JobWrites:
         elif added:
             caller.worker.on_jobs_requeued(added)
 
-    def kind_of(self, callers: Callers, operations: list[Fields]) -> JobWrite:
+    def kind_of(self, callers: Callers, operations: list[Operation]) -> JobWrite:
         """Return the kind of a write, which :meth:`note_workers` must have examined before."""
         if len(set(callers)) > 1:
             return "merged"
@@ -163,7 +163,7 @@ class JobWrites:
             return "new_job"
         return "delayed_job" if any(map(_adds_job, writes)) else "other"
 
-    def kind_of_many(self, callers: Callers, operations: list[Fields]) -> JobWrite:
+    def kind_of_many(self, callers: Callers, operations: list[Operation]) -> JobWrite:
         """Classify a large transaction by its first and last operations.
 
         That sample is enough, because such a transaction repeats the same writes for each job.
@@ -175,7 +175,7 @@ class JobWrites:
         return self.kind_of(callers, sample)
 
     def on_refused(
-        self, callers: Callers, operations: list[Fields], error: OverQuota, *, is_divisible: bool
+        self, callers: Callers, operations: list[Operation], error: OverQuota, *, is_divisible: bool
     ) -> RequestError:
         """Return the error for a write that the nodes have refused because memory is full.
 
@@ -197,7 +197,7 @@ class JobWrites:
         for caller in callers:
             caller.worker.on_accepted()
 
-    def _learn_from_key(self, operation: Fields, key_type: str) -> None:
+    def _learn_from_key(self, operation: Operation, key_type: str) -> None:
         """Record the library that a write identifies, and the ID of a job that it takes."""
         key = operation["key"]
         if self._libraries.may_learn_from(key, key_type):
@@ -206,7 +206,7 @@ class JobWrites:
             self._worker_ids.learn(self._write_of(operation, key_type).key)
 
     def _learn_from_refusal(
-        self, callers: Callers, operations: list[Fields], error: OverQuota
+        self, callers: Callers, operations: list[Operation], error: OverQuota
     ) -> None:
         """Record the libraries that the leader has found, and examine the write again."""
         library_keys = error.extra.get("library_keys", ())
@@ -221,14 +221,14 @@ class JobWrites:
         if earlier and earlier.worker.refused_since is not None and earlier.departure.done():
             worker.take_over(earlier.worker)
 
-    def _writes_of(self, operations: list[Fields]) -> list[_Write]:
+    def _writes_of(self, operations: list[Operation]) -> list[_Write]:
         return [
             self._write_of(operation, key_type)
             for operation in flattened(operations)
             if (key_type := _written_type(operation))
         ]
 
-    def _write_of(self, operation: Fields, key_type: str) -> _Write:
+    def _write_of(self, operation: Operation, key_type: str) -> _Write:
         key, action = operation["key"], operation.get("action")
         write = KeyWrite(name_of(key), key_type, _ends_of_element(action), self._libraries.at(key))
         return _Write(write, action)
@@ -289,7 +289,7 @@ def _holds_no_jobs(key: KeyWrite) -> bool:
     return SHARED_KEYS.includes(key) or has_replies(key.name)
 
 
-def _has_effect(results: list[Fields]) -> bool:
+def _has_effect(results: list[Result]) -> bool:
     """Return whether any operation has succeeded, other than a removal that found nothing."""
     return any(
         _has_effect(result["results"]) if "results" in result else result.get("count") != 0
@@ -298,7 +298,7 @@ def _has_effect(results: list[Fields]) -> bool:
     )
 
 
-def _total_count(results: list[Fields]) -> int:
+def _total_count(results: list[Result]) -> int:
     return sum(
         _total_count(result["results"]) if "results" in result else result.get("count", 0)
         for result in results
@@ -328,11 +328,10 @@ def _adds_job(write: _Write) -> bool:
     return isinstance(write.action, (*_PUSHES, actions.AddEntry))
 
 
-def _written_type(operation: Fields) -> str | None:
+def _written_type(operation: Operation) -> str | None:
     """Return the type of the key that an operation changes; None for other operations."""
     if operation["op"] == "collection":
-        key_type: str = operation["type"]
-        return key_type
+        return operation["type"]
     return "string" if operation["op"] in _STRING_WRITES else None
 
 

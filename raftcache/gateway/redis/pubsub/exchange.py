@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import NodeRequest, Result
 from raftcache.errors import BadRequest, RequestError, Unsupported
 from raftcache.gateway.redis.backend.nodes import Nodes
 from raftcache.gateway.redis.backend.watches import POLL_TIMEOUT_MS
@@ -101,7 +101,7 @@ class SubscriberExchange:
 
     async def _follow(self) -> None:
         while True:
-            position = {"epoch": self._epoch, "after": self._fetched}
+            position: NodeRequest = {"epoch": self._epoch, "after": self._fetched}
             try:
                 reply = await self._nodes.ask_leader(SUBSCRIPTIONS_OP, position, POLL_TIMEOUT_MS)
             except RequestError as error:
@@ -114,7 +114,7 @@ class SubscriberExchange:
             else:
                 self._learn(reply)
 
-    def _learn(self, reply: Fields) -> None:
+    def _learn(self, reply: Result) -> None:
         listed = set(reply["gateways"]) - {self._nodes.gateway_id}
         if reply["epoch"] != self._epoch:
             self._begin_epoch(reply["epoch"], listed, is_complete=reply["complete"])
@@ -198,8 +198,8 @@ class SubscriberExchange:
         is_first, self._sends_all = self._sends_all, False
         return Update(self._sequence, counts, is_first, not self._unsent)
 
-    async def _send(self, update: Update, *, leave: bool = False) -> Fields:
-        fields = {"update": msgspec.msgpack.encode(update), "leave": leave}
+    async def _send(self, update: Update, *, leave: bool = False) -> Result:
+        fields: NodeRequest = {"update": msgspec.msgpack.encode(update), "leave": leave}
         wait_ms = round(self._wait_seconds * 1_000)
         return await self._nodes.ask_leader(SUBSCRIPTIONS_OP, fields, wait_ms)
 

@@ -6,7 +6,7 @@ from functools import cached_property
 from itertools import product
 from typing import Final
 
-from raftcache.client.raw import Kind, request
+from raftcache.client.raw import Kind, Operation, request
 from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.operations import KeyEvent, SelectedEvent
@@ -80,7 +80,7 @@ async def read_flags(backend: Backend) -> tuple[NotificationFlags, int]:
         RequestError: No majority has answered.
     """
     # Unlike `get`, a range counts neither as a hit nor as a miss.
-    span = {"start": NOTIFICATION_FLAGS_KEY, "end": NOTIFICATION_FLAGS_KEY + b"\0"}
+    span: Operation = {"start": NOTIFICATION_FLAGS_KEY, "end": NOTIFICATION_FLAGS_KEY + b"\0"}
     reply = await request(backend.client, "range", span, Kind.READ, backend.seconds)
     if not reply["items"]:
         return NotificationFlags(), 0

@@ -8,7 +8,7 @@ import secrets
 from collections.abc import Collection
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.commands.effects import databases_named
@@ -40,16 +40,16 @@ class WriteBarrier:
         databases = sorted(databases_named(keys))
         hold_ms = min(HOLD_MS_MAX, round(1_000 * (MARGIN_SECONDS + SLOWDOWN * seconds)))
         number = secrets.randbelow(SESSION_NUMBER_MAX)
-        if await self._ask(hold=number, hold_ms=hold_ms, databases=databases):
+        if await self._ask({"hold": number, "hold_ms": hold_ms, "databases": databases}):
             self.number = number
 
     def release(self) -> None:
         """End the barrier, unless a commit has done so."""
         if self.number is not None:
-            self._backend.start(self._ask(hold=self.number, hold_ms=0))
+            self._backend.start(self._ask({"hold": self.number, "hold_ms": 0}))
             self.number = None
 
-    async def _ask(self, **fields: object) -> Fields | None:
+    async def _ask(self, fields: Operation) -> Result | None:
         with contextlib.suppress(RequestError):
             return await self._backend.request(
                 {"op": "redis_hold", **fields}, self._backend.new_context()

@@ -9,7 +9,7 @@ import asyncio
 import time
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import NodeRequest, Result
 from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.backend.nodes import Nodes, SharedRefresh
 from raftcache.gateway.redis.commands.databases import unix_ms
@@ -41,7 +41,11 @@ class ScriptCache:
         source = self._copies.get(digest)
         if source is not None and digest not in self._renewed:
             self._renewed.add(digest)
-            fields = {"name": digest, "value": source, "generation": self._copies.generation}
+            fields: NodeRequest = {
+                "name": digest,
+                "value": source,
+                "generation": self._copies.generation,
+            }
             self._nodes.backend.start(self._nodes.try_to_ask("redis_script", fields))
         return source
 
@@ -67,7 +71,7 @@ class ScriptCache:
         self, digest: str, source: bytes, context: CommandContext, *, is_loaded: bool
     ) -> None:
         """Keep a script, for all gateways. ``is_loaded``: it comes from ``SCRIPT LOAD``."""
-        fields: Fields = {"name": digest, "value": source}
+        fields: NodeRequest = {"name": digest, "value": source}
         if is_loaded:
             fields["loaded"] = True
         replies = await self._nodes.ask("redis_script", fields, context)
@@ -87,7 +91,7 @@ class ScriptCache:
         self._copies.clear()
         await asyncio.sleep(LEASE_SECONDS)
 
-    async def _flush_at_nodes(self, generation: int, context: CommandContext) -> list[Fields]:
+    async def _flush_at_nodes(self, generation: int, context: CommandContext) -> list[Result]:
         return await self._nodes.ask(
             "redis_script_flush", {"generation": generation}, context, of_all=True
         )
@@ -99,7 +103,7 @@ class ScriptCache:
             self._renewed = set()
             self._renewal_due = time.monotonic() + RENEWAL_SECONDS
 
-    def _note_generation(self, replies: list[Fields]) -> int:
+    def _note_generation(self, replies: list[Result]) -> int:
         """Return the newest generation in the replies. If it is a new one, forget the copies."""
         newest: int = max((reply["generation"] for reply in replies), default=0)
         self._copies.advance(newest)

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.errors import InternalError
 from raftcache.gateway.redis.commands.databases import MISSING_KEY, PREFIXES, end_of
@@ -23,7 +23,7 @@ _FIELDS: Final = frozenset(
 _RANGE_FIELDS: Final = frozenset({"op", "start", "end", "limit", "keys_only", "count_only"})
 
 
-def check_reads(operations: list[Fields]) -> None:
+def check_reads(operations: list[Operation]) -> None:
     """Raise an ``InternalError`` unless these operations only read keys of Redis."""
     for operation in operations:
         if operation.get("op") == "range":
@@ -52,7 +52,7 @@ def check_written_keys(changes: Changes, allowed: set[bytes] | None) -> None:
     _require(allowed is None or allowed.issuperset(keys_of(changes.writes)))
 
 
-def _check_operation(operation: Fields, names: frozenset[str]) -> None:
+def _check_operation(operation: Operation, names: frozenset[str]) -> None:
     _require(
         operation.get("op") in names
         and _FIELDS.issuperset(operation)

@@ -5,7 +5,7 @@ import contextlib
 from dataclasses import dataclass
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Condition
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.chunking.turns import in_turns
@@ -144,7 +144,7 @@ class Scripts:
     async def run_all(
         self,
         commands: list[Plan | ScriptCommand],
-        conditions: list[Fields],
+        conditions: list[Condition],
         context: CommandContext,
     ) -> Reply:
         """Execute the commands of a transaction if the conditions hold; return the reply of EXEC.

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from raftcache.client.raw import Fields, error_of
+from raftcache.client.raw import Condition, Operation, error_of
 from raftcache.errors import Conflict, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
@@ -55,7 +55,9 @@ async def commit_group(
     return await _send(backend, first.conditions, conditions, changes.writes, barrier, context)
 
 
-def _note_workers(backend: Backend, writers: list[ScriptTransaction], writes: list[Fields]) -> None:
+def _note_workers(
+    backend: Backend, writers: list[ScriptTransaction], writes: list[Operation]
+) -> None:
     callers = [caller for writer in writers for caller in writer.context.callers]
     backend.job_writes.note_workers(tuple(dict.fromkeys(callers)), writes)
     scripts = []
@@ -71,9 +73,9 @@ def _note_workers(backend: Backend, writers: list[ScriptTransaction], writes: li
 
 async def _send(
     backend: Backend,
-    watches: list[Fields],
-    conditions: list[Fields],
-    writes: list[Fields],
+    watches: list[Condition],
+    conditions: list[Condition],
+    writes: list[Operation],
     barrier: WriteBarrier,
     context: CommandContext,
 ) -> Reply:
@@ -86,7 +88,7 @@ async def _send(
     if watches:
         plan = guarded(watches, plan, None)
     if barrier.number is not None and writes:  # The barrier may be blocking the write queue.
-        fields: Fields = {"op": "group", "do": plan.operations, "hold": barrier.number}
+        fields: Operation = {"op": "group", "do": plan.operations, "hold": barrier.number}
         results = (await backend.request(fields, context))["results"]
         barrier.number = None
     else:
@@ -98,7 +100,7 @@ async def _send(
     return plan.answer(results)
 
 
-def _as_one_set(conditions: list[Fields], writes: list[Fields]) -> Fields | None:
+def _as_one_set(conditions: list[Condition], writes: list[Operation]) -> Operation | None:
     """Convert a commit to a single conditional ``set``, or return None if that is impossible.
 
     The nodes execute a ``set`` much faster than a group.
@@ -109,5 +111,5 @@ def _as_one_set(conditions: list[Fields], writes: list[Fields]) -> Fields | None
     if write["op"] != "set" or check["key"] != write["key"]:
         return None
     if check["field"] == "mod_rev":
-        return {**write, "if_mod_rev": check["to"]}
+        return {**write, "if_mod_rev": int(check["to"])}
     return {**write, "if_mod_rev": 0} if check["field"] == "exists" and not check["to"] else None

@@ -10,13 +10,13 @@ from functools import partial
 from time import monotonic
 from typing import TypeAlias
 
-from raftcache.client.raw import Fields, error_of
+from raftcache.client.raw import Operation, Result, error_of
 from raftcache.errors import InternalError
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.chunking import large_transactions
 from raftcache.gateway.redis.chunking.large_transactions import LargeTransaction
 from raftcache.gateway.redis.chunking.turns import in_turns
-from raftcache.gateway.redis.commands.effects import databases_of
+from raftcache.gateway.redis.commands.effects import databases_named
 from raftcache.gateway.redis.resp.replies import Reply
 
 from .checks import check_changes, check_written_keys
@@ -53,7 +53,7 @@ class LargeRun:
         self._backend = backend
         self._new_responder = new_responder
         self._script = script
-        self._databases = databases_of(script.conditions)
+        self._databases = databases_named(condition["key"] for condition in script.conditions)
         self._writes = False
         self._overdue_at = monotonic() + script.context.seconds_with_extensions
         """After this time, even a read-only script ends if its client has disconnected."""
@@ -107,7 +107,7 @@ class LargeRun:
 
     async def _attempt(self, transaction: LargeTransaction) -> list[Reply] | Escalated | None:
         if conditions := self._script.conditions:
-            guard = {"op": "group", "compare": conditions, "do": []}
+            guard: Operation = {"op": "group", "compare": conditions, "do": []}
             if not (await _execute(transaction, [guard]))[0]["succeeded"]:
                 return None
         self._replies = []
@@ -161,7 +161,7 @@ class LargeRun:
             return await responder.respond(request, steps[progress[Progress.TASK]])
         return Answer()
 
-    async def _stage(self, transaction: LargeTransaction, writes: list[Fields]) -> None:
+    async def _stage(self, transaction: LargeTransaction, writes: list[Operation]) -> None:
         changes = Changes(writes)
         check_changes(changes, may_write=self._writes)
         check_written_keys(changes, self._writable)
@@ -171,7 +171,7 @@ class LargeRun:
         await _execute(transaction, writes)
 
 
-async def _execute(transaction: LargeTransaction, operations: list[Fields]) -> list[Fields]:
+async def _execute(transaction: LargeTransaction, operations: list[Operation]) -> list[Result]:
     """Return the results of operations, none of which may fail."""
     results = await transaction.execute(operations)
     for result in results:

@@ -32,7 +32,7 @@ from itertools import chain
 from time import monotonic
 from typing import Any, Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.errors import InternalError, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS
@@ -328,7 +328,7 @@ def _drop_abandoned(group: list[ScriptTransaction]) -> bool:
     return any(map(has_outcome, group))
 
 
-def _remove_blocked(group: list[ScriptTransaction], writes: list[Fields]) -> None:
+def _remove_blocked(group: list[ScriptTransaction], writes: list[Operation]) -> None:
     """Handle a commit that must wait for a database lock, so that other scripts can continue.
 
     The transactions that wrote leave the scheduler, and wait outside it. If several transactions

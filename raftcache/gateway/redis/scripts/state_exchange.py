@@ -10,7 +10,7 @@ import contextlib
 from dataclasses import dataclass, field
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import NodeRequest, Result
 from raftcache.common.formats.redis_state import pages_of
 from raftcache.errors import Forbidden, RequestError, TooLarge
 from raftcache.gateway.redis.backend.nodes import Nodes
@@ -27,7 +27,7 @@ _RESTORE_BYTES: Final = 3_500
 class _Progress:
     """How far the exchange with one endpoint has come."""
 
-    listed: Fields = field(default_factory=dict)
+    listed: NodeRequest = field(default_factory=NodeRequest)
     """Where ``redis_list`` continues."""
     restored: tuple[str, int] = ("", 0)
     """The node's instance and the script generation when the node last received all entries."""
@@ -74,7 +74,7 @@ class StateExchange:
                 await self._restore(endpoint)
                 progress.restored = wanted
 
-    async def _fetch(self, endpoint: str, progress: _Progress) -> Fields:
+    async def _fetch(self, endpoint: str, progress: _Progress) -> Result:
         """Learn the new entries of a node, and return its last reply."""
         while True:
             reply = await self._ask(endpoint, "redis_list", progress.listed)
@@ -95,14 +95,14 @@ class StateExchange:
         entries = self._nodes.state.entries()
         if generation:
             with contextlib.suppress(Forbidden):  # That is left to gateways that may flush.
-                fields = {"generation": generation, "catch_up": True}
+                fields: NodeRequest = {"generation": generation, "catch_up": True}
                 await self._ask(endpoint, "redis_script_flush", fields)
         for page in pages_of(entries, _RESTORE_BYTES):
             with contextlib.suppress(TooLarge):  # No node has ever had this script.
-                restored = {"entries": page, "generation": generation}
+                restored: NodeRequest = {"entries": page, "generation": generation}
                 await self._ask(endpoint, "redis_restore", restored)
 
-    async def _ask(self, endpoint: str, op: str, fields: Fields) -> Fields:
+    async def _ask(self, endpoint: str, op: str, fields: NodeRequest) -> Result:
         reply = await self._nodes.ask_one(endpoint, op, fields)
         if isinstance(reply, RequestError):
             raise reply

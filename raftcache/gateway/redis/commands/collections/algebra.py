@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Result
 from raftcache.gateway.redis.commands.command import (
     ALL_KEYS,
     NO_KEYS,
@@ -82,8 +82,8 @@ class _Source:
             raise ReplyError(WRONG_TYPE)
         self.length: int = result["length"]
 
-    def _read(self, action: ReadAction) -> Fields:
-        result: Fields = self._execute(reading(self._key, self._kind, action, itemgetter(0)))
+    def _read(self, action: ReadAction) -> Result:
+        result: Result = self._execute(reading(self._key, self._kind, action, itemgetter(0)))
         return result
 
     def chunks(self, action: Slice = _EVERYTHING, first: int = _FIRST_CHUNK) -> Iterator[Scored]:
@@ -140,7 +140,7 @@ def _sum(number: float, other: float) -> float:
 _AGGREGATES: Final[Mapping[bytes, Aggregate]] = {b"SUM": _sum, b"MIN": min, b"MAX": max}
 _by_length: Final = partial(sorted, key=attrgetter("length"))
 
-Operation: TypeAlias = Callable[[Sequence[_Source], Aggregate], Iterator[Scored]]
+SetOperation: TypeAlias = Callable[[Sequence[_Source], Aggregate], Iterator[Scored]]
 """A set operation that yields its result in chunks.
 
 As in Redis, scores are aggregated starting with the smallest source.
@@ -220,7 +220,7 @@ def _sets(execute: Execute, database: Database, names: Arguments) -> list[_Sourc
 
 
 def combine_sets(
-    operation: Operation, execute: Execute, database: Database, arguments: Arguments
+    operation: SetOperation, execute: Execute, database: Database, arguments: Arguments
 ) -> Reply:
     """``SUNION key [key ...]``, ``SINTER`` and ``SDIFF``."""
     result = _joined(operation(_sets(execute, database, arguments[1:]), max))
@@ -228,7 +228,7 @@ def combine_sets(
 
 
 def store_sets(
-    operation: Operation, execute: Execute, database: Database, arguments: Arguments
+    operation: SetOperation, execute: Execute, database: Database, arguments: Arguments
 ) -> Reply:
     """``SUNIONSTORE destination key [key ...]``, ``SINTERSTORE`` and ``SDIFFSTORE``."""
     target = database.key(arguments[1])
@@ -288,12 +288,12 @@ def _sorted_sets(
     return sources, _options(rest[key_count:], allowed, sources)
 
 
-def _options_of(operation: Operation) -> list[bytes]:
+def _options_of(operation: SetOperation) -> list[bytes]:
     return [] if operation is _difference else [b"WEIGHTS", b"AGGREGATE"]
 
 
 def combine_sorted_sets(
-    operation: Operation, execute: Execute, database: Database, arguments: Arguments
+    operation: SetOperation, execute: Execute, database: Database, arguments: Arguments
 ) -> Reply:
     """``ZUNION numkeys key [key ...] [option ...]``, ``ZINTER`` and ``ZDIFF``."""
     allowed = [*_options_of(operation), b"WITHSCORES"]
@@ -304,7 +304,7 @@ def combine_sorted_sets(
 
 
 def store_sorted_sets(
-    operation: Operation, execute: Execute, database: Database, arguments: Arguments
+    operation: SetOperation, execute: Execute, database: Database, arguments: Arguments
 ) -> Reply:
     """``ZUNIONSTORE destination numkeys key ... [option ...]``, ``ZINTERSTORE``, ``ZDIFFSTORE``."""
     target = database.key(arguments[1])
@@ -326,7 +326,7 @@ def zrangestore(execute: Execute, database: Database, arguments: Arguments) -> R
     return _store(execute, target, "zset", _joined(source.chunks(replace(action, values=True))))
 
 
-def _rows(name: str, operation: Operation) -> tuple[Command, ...]:
+def _rows(name: str, operation: SetOperation) -> tuple[Command, ...]:
     counted = partial(computed, key_count_at=1)
     stored = partial(computed, key_count_at=2)
     return (

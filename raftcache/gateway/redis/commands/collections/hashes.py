@@ -56,8 +56,7 @@ def hget(database: Database, arguments: Arguments) -> Plan:
 
 
 def _first_value(results: Results) -> Reply:
-    value: bytes | None = results[0]["values"][0]
-    return value
+    return results[0]["values"][0]
 
 
 def hmget(database: Database, arguments: Arguments) -> Plan:

@@ -3,6 +3,7 @@
 from functools import partial
 from typing import Final
 
+from raftcache.client.raw import Operation
 from raftcache.gateway.redis.commands.command import (
     NO_KEYS,
     ONE_KEY,
@@ -91,7 +92,8 @@ def lmove(database: Database, arguments: Arguments) -> Plan:
     """``LMOVE source destination LEFT | RIGHT LEFT | RIGHT``."""
     from_right, to_right = (is_second(side, SIDES) for side in arguments[3:5])
     key, target = database.lookup(arguments[1]), database.key(arguments[2])
-    return writing(key, "list", Pop(1, from_right), first_member, target=target, left=not to_right)
+    move: Operation = {"target": target, "left": not to_right}
+    return writing(key, "list", Pop(1, from_right), first_member, move)
 
 
 def rpoplpush(database: Database, arguments: Arguments) -> Plan:

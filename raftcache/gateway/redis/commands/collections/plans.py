@@ -2,9 +2,8 @@
 
 import random
 from collections.abc import Callable, Sequence
-from typing import Any
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.commands.plans import Arguments, Plan, Results
 from raftcache.gateway.redis.resp.replies import NULL_ARRAY, Pairs, Reply, ReplyError
@@ -32,10 +31,11 @@ def writing(
     kind: CollectionType,
     action: WriteAction,
     reply: Callable[[Results], Reply],
-    **fields: Any,
+    fields: Operation | None = None,
 ) -> Plan:
     """Return the plan that changes a collection. ``fields`` are added to its operation."""
-    return Plan([{"op": "collection", "key": key, "type": kind, "action": action, **fields}], reply)
+    operation: Operation = {"op": "collection", "key": key, "type": kind, "action": action}
+    return Plan([operation | fields if fields else operation], reply)
 
 
 def error_if_found(key: bytes, kind: CollectionType, error: ReplyError, otherwise: Reply) -> Plan:
@@ -61,14 +61,12 @@ def seed() -> int:
 
 def length(results: Results) -> Reply:
     """Reply with the number of elements of the collection."""
-    number: int = results[0]["length"]
-    return number
+    return results[0]["length"]
 
 
 def count(results: Results) -> Reply:
     """Reply with the number of elements that were selected, added or removed."""
-    number: int = results[0]["count"]
-    return number
+    return results[0]["count"]
 
 
 def members(results: Results) -> list[bytes]:
@@ -120,9 +118,9 @@ def pop_first(
     key, *others = map(database.lookup, names)
 
     def reply_if_found(results: Results) -> Reply:
-        result: Fields = results[0]
+        result: Result = results[0]
         if not result.get("members"):
             return NULL_ARRAY
         return reply(names[result.get("position") or 0], results)
 
-    return writing(key, kind, action, reply_if_found, others=others)
+    return writing(key, kind, action, reply_if_found, {"others": others})

@@ -9,7 +9,7 @@ from itertools import chain, compress
 from os.path import commonprefix
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Condition, Result
 from raftcache.gateway.redis.commands.command import ONE_KEY, READ, Command, Execution, Needs
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.commands.listing import cursor_in, scan_options
@@ -54,13 +54,13 @@ def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan
     selection = Members(start, prefix_end(pattern.prefix), high_open=True)
     plan = reading(key, kind, Slice(selection, limit=count + 1), reply)
     if not cursor and count < WHOLE_MAX:
-        is_small = {"key": key, "field": "size", "cmp": "<", "to": WHOLE_BYTES}
+        is_small: Condition = {"key": key, "field": "size", "cmp": "<", "to": WHOLE_BYTES}
         whole = reading(key, kind, Slice(selection, limit=WHOLE_MAX), reply)
         plan.operations.append({"op": "group", "compare": [is_small], "do": whole.operations})
     return plan
 
 
-def _is_whole(group: Fields) -> bool:
+def _is_whole(group: Result) -> bool:
     """Return whether a scan's first read found a collection small enough for a single reply."""
     if not (group["succeeded"] and group["results"][0]["ok"]):
         return False

@@ -44,7 +44,7 @@ def srem(database: Database, arguments: Arguments) -> Plan:
 def smove(database: Database, arguments: Arguments) -> Plan:
     """``SMOVE source destination member``."""
     source, target = database.lookup(arguments[1]), database.key(arguments[2])
-    return writing(source, "set", Remove(arguments[3:]), count, target=target)
+    return writing(source, "set", Remove(arguments[3:]), count, {"target": target})
 
 
 def sismember(database: Database, arguments: Arguments) -> Plan:

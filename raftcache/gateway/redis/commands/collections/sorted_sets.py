@@ -72,8 +72,7 @@ def _check_options(options: set[bytes], member_count: int) -> None:
 
 
 def _changed(results: Results) -> Reply:
-    number: int = results[0]["count"] + results[0]["updated"]
-    return number
+    return results[0]["count"] + results[0]["updated"]
 
 
 def _new_score(results: Results) -> Reply:

@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Result
 from raftcache.gateway.redis.commands.command import (
     NO_KEYS,
     ONE_KEY,
@@ -116,7 +116,7 @@ def xrange(database: Database, arguments: Arguments, *, reverse: bool = False) -
     return reading(key, "stream", Slice(selection, reverse, limit=limit), reply)
 
 
-def entries_in(result: Fields) -> list[Reply]:
+def entries_in(result: Result) -> list[Reply]:
     """Return the entries of a result. A pending entry that was deleted has no fields."""
     entries = zip(result.get("members") or (), result.get("values") or (), strict=True)
     return [

@@ -1,9 +1,11 @@
 """``XCLAIM`` and ``XAUTOCLAIM``."""
 
 import contextlib
-from typing import Any, Final
+from typing import Final
 
-from raftcache.client.raw import Fields
+from msgspec.structs import replace
+
+from raftcache.client.raw import Result
 from raftcache.gateway.redis.commands.collections.arguments import at_least
 from raftcache.gateway.redis.commands.collections.stream_arguments import (
     FIRST_ID,
@@ -25,7 +27,6 @@ _COUNT_MAX: Final = INT64_MAX // 16
 _EXAMINED_PER_CLAIM: Final = 10
 """These three numbers are Redis' rules for ``XAUTOCLAIM``."""
 _INVALID_COUNT: Final = "ERR COUNT must be > 0"
-_FLAGS: Final = {b"FORCE": "force", b"JUSTID": "just_ids"}
 
 
 def xclaim(database: Database, arguments: Arguments) -> Plan:
@@ -38,7 +39,7 @@ def xclaim(database: Database, arguments: Arguments) -> Plan:
         ids.extend(map(entry_id, arguments[5:]))
     try:
         min_idle_ms = _min_idle_ms(arguments)
-        action = Claim(group, consumer, ids, min_idle_ms, **_options(arguments[5 + len(ids) :]))
+        action = _with_options(Claim(group, consumer, ids, min_idle_ms), arguments[5 + len(ids) :])
     except ReplyError as error:
         return error_if_group_exists(key, group, error, lambda _: missing)
     return on_stream(key, [action], lambda results: _claimed(action, results[0]), lambda _: missing)
@@ -49,33 +50,33 @@ def _min_idle_ms(arguments: Arguments) -> int:
     return max(at_least(INT64_MIN, arguments[4], problem), 0)
 
 
-def _options(words: Arguments) -> dict[str, Any]:
+def _with_options(claim: Claim, words: Arguments) -> Claim:
     """Parse the options of ``XCLAIM`` into fields of its action."""
-    fields: dict[str, Any] = {}
     rest = iter(words)
     for word in rest:
         option = word.upper()
-        if option in _FLAGS:
-            fields[_FLAGS[option]] = True
+        if option in (b"FORCE", b"JUSTID"):
+            is_forced = option == b"FORCE"
+            claim = replace(claim, force=True) if is_forced else replace(claim, just_ids=True)
             continue
         value = next(rest, None)
         if value is None or option not in (b"IDLE", b"TIME", b"RETRYCOUNT", b"LASTID"):
             raise ReplyError(f"ERR Unrecognized XCLAIM option {quoted(word)}")
         if option == b"LASTID":
-            fields["last_id"] = entry_id(value)
+            claim = replace(claim, last_id=entry_id(value))
             continue
         problem = f"ERR Invalid {option.decode()} option argument for XCLAIM"
         number = at_least(INT64_MIN, value, problem)
         if option == b"RETRYCOUNT":
-            fields["deliveries"] = None if number < 0 else number
+            claim = replace(claim, deliveries=None if number < 0 else number)
         else:  # A time in the future or before 1970 means now.
             now_ms = unix_ms()
             idle_ms = number if option == b"IDLE" else now_ms - number
-            fields["idle_ms"] = idle_ms if 0 <= idle_ms <= now_ms else 0
-    return fields
+            claim = replace(claim, idle_ms=idle_ms if 0 <= idle_ms <= now_ms else 0)
+    return claim
 
 
-def _claimed(action: Claim | AutoClaim, result: Fields) -> list[Reply]:
+def _claimed(action: Claim | AutoClaim, result: Result) -> list[Reply]:
     return (
         list(map(shown_id, result.get("members") or ())) if action.just_ids else entries_in(result)
     )

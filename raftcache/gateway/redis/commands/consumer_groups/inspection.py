@@ -3,7 +3,7 @@
 from itertools import starmap
 from typing import Any, Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Result
 from raftcache.gateway.redis.commands.collections.plans import error_if_found
 from raftcache.gateway.redis.commands.collections.stream_arguments import (
     BLOCK_ENTRIES,
@@ -130,7 +130,7 @@ def _consumers(results: Results) -> Reply:
     ]
 
 
-def _counters(described: Fields) -> dict[bytes, Reply]:
+def _counters(described: Result) -> dict[bytes, Reply]:
     """Return the first fields of ``XINFO STREAM``. The sizes of the radix tree are estimates."""
     row = StreamRow(*described["rows"][0])
     blocks = -(-described["length"] // BLOCK_ENTRIES)

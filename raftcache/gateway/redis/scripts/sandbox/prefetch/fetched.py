@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, OperationName, Result
 from raftcache.errors import TooLarge
 from raftcache.gateway.redis.scripts.messages import FETCH_KEYS, Details, pages_of, reads_of
 from raftcache.limits import KEY_BYTES_MAX
@@ -31,7 +31,7 @@ _UNUSED_BYTES_MAX: Final = 64 << 20
 """With this much unused data, not even declared keys are fetched before they are needed."""
 _LEARNED_PATTERNS: Final = 12
 """The first keys of this many patterns are no misses, because their next keys will be predicted."""
-_ABSENT: Final[Fields] = {"ok": True, "found": False, "mod_rev": 0}
+_ABSENT: Final[Result] = {"ok": True, "found": False, "mod_rev": 0}
 
 
 class OutdatedError(Exception):
@@ -74,9 +74,9 @@ class Fetched:
         self._templates = templates
         self._read = read
         self._details = details
-        self._values: dict[bytes, Fields] = {}
-        self._stats: dict[bytes, Fields] = {}
-        self._pages: dict[bytes, Fields] = {}
+        self._values: dict[bytes, Result] = {}
+        self._stats: dict[bytes, Result] = {}
+        self._pages: dict[bytes, Result] = {}
         self._by_op = {"get": self._values, "stat": self._stats, "collection_read": self._pages}
         self._lacking_pages: dict[bytes, None] = {}
         """The keys that are known to be collections, and whose pages were not fetched."""
@@ -95,7 +95,7 @@ class Fetched:
         """Whether this is a reconnaissance run, which cannot fetch anything."""
         self.used = Details()
 
-    def learn(self, operations: list[Fields], results: list[Fields]) -> None:
+    def learn(self, operations: list[Operation], results: list[Result]) -> None:
         """Keep the results of reads, except for reads that exceeded the size limit of the reply."""
         for operation, result in zip(operations, results, strict=True):
             name = operation["op"]
@@ -130,7 +130,7 @@ class Fetched:
             self._fetch_key("stat", key, others, lambda other: self.revision(other) is None)
         return bool(self.revision(key))
 
-    def content(self, key: bytes, others: Iterable[bytes]) -> Fields:
+    def content(self, key: bytes, others: Iterable[bytes]) -> Result:
         """Return the ``get`` result for a string, or the first and last pages of a collection.
 
         If the key has to be fetched, the same request prefetches the keys in ``others``.
@@ -146,12 +146,12 @@ class Fetched:
         self._used_bytes += size_of(result)
         return result
 
-    def known_pages(self, key: bytes) -> Fields | None:
+    def known_pages(self, key: bytes) -> Result | None:
         """Return the first and last pages of a collection, if they have been fetched."""
         result = self._pages.get(key)
         return result if result and result.get("collection_type") else None
 
-    def _end_pages(self, key: bytes) -> Fields:
+    def _end_pages(self, key: bytes) -> Result:
         self._note_read("collection_read", key)
         self.expect_collections(key)
         if key not in self._pages:
@@ -174,7 +174,7 @@ class Fetched:
             else:
                 self._fetch(reads_of([key], self._details) + self._listing_from(key))
 
-    def stat(self, key: bytes) -> Fields:
+    def stat(self, key: bytes) -> Result:
         """Return the result of ``stat``."""
         self.used.stats = self._details.stats = True
         self._note_read("stat", key)
@@ -182,18 +182,22 @@ class Fetched:
             self._fetch_key("stat", key, (), lambda other: other not in self._stats)
         return self._stats[key]
 
-    def is_fetched(self, op: str, key: bytes) -> bool:
+    def is_fetched(self, op: OperationName, key: bytes) -> bool:
         """Return whether :meth:`exists` (for ``stat``) or :meth:`content` needs no request."""
         if op == "stat":
             return self.revision(key) is not None or self._is_skipped(key)
         return key not in self._lacking_pages if key in self._values else self._is_skipped(key)
 
-    def _note_read(self, op: str, key: bytes) -> None:
+    def _note_read(self, op: OperationName, key: bytes) -> None:
         if key not in self.expected.positions:
             self._templates.note_read(op, key)
 
     def _fetch_key(
-        self, op: str, key: bytes, others: Iterable[bytes], is_lacking: Callable[[bytes], bool]
+        self,
+        op: OperationName,
+        key: bytes,
+        others: Iterable[bytes],
+        is_lacking: Callable[[bytes], bool],
     ) -> None:
         """Fetch a key, together with the keys that will probably be needed next."""
         if self.is_offline:
@@ -206,7 +210,7 @@ class Fetched:
             keys = chain([key], filter(is_lacking, chain(islice(others, FETCH_KEYS), likely)))
             self._fetch(self._operations_of((op, wanted) for wanted in keys) + listing)
 
-    def _fetch_found(self, op: str, key: bytes) -> None:
+    def _fetch_found(self, op: OperationName, key: bytes) -> None:
         """Fetch the findings of reconnaissance from this read on, as far as the allowance goes."""
         reads = list(self.found)
         for start in range(reads.index((op, key)), len(reads), FETCH_KEYS):
@@ -215,7 +219,7 @@ class Fetched:
             if not self._may_guess():
                 return
 
-    def _fetch_by_templates(self, op: str, key: bytes) -> bool:
+    def _fetch_by_templates(self, op: OperationName, key: bytes) -> bool:
         """Fetch a key together with the keys that :class:`KeyTemplates` predicts.
 
         Without a prediction, fetch nothing and return False.
@@ -236,7 +240,7 @@ class Fetched:
         allowance = GUESSED_BYTES + GUESSES_PER_USE * self._used_bytes
         return self._bytes <= min(allowance, self._used_bytes + _UNUSED_BYTES_MAX)
 
-    def _pages_with(self, key: bytes) -> list[Fields]:
+    def _pages_with(self, key: bytes) -> list[Operation]:
         """Return the reads for the pages of a key, and of other keys that are collections."""
         return list(map(pages_of, dict.fromkeys([key, *islice(self._lacking_pages, FETCH_KEYS)])))
 
@@ -246,7 +250,7 @@ class Fetched:
             self._values.setdefault(key, _ABSENT)
         return is_absent
 
-    def _guess(self, key: bytes) -> tuple[list[bytes], list[Fields]]:
+    def _guess(self, key: bytes) -> tuple[list[bytes], list[Operation]]:
         """Choose what to prefetch together with ``key``.
 
         Return the keys to fetch, and an optional range read that lists the neighbouring keys.
@@ -261,26 +265,26 @@ class Fetched:
         near = self._neighbours.keys_near(key, self._used_keys // self.script_count)
         return near if self._may_guess() else [], self._listing_from(key)
 
-    def _listing_from(self, key: bytes) -> list[Fields]:
+    def _listing_from(self, key: bytes) -> list[Operation]:
         allowance = GUESSED_KEYS + GUESSES_PER_USE * self._used_keys
         if key in self.expected.positions or len(self._neighbours) > allowance:
             return []
         return self._neighbours.listing_from(key, self.script_count)
 
-    def _operations_of(self, reads: Iterable[KeyRead]) -> list[Fields]:
+    def _operations_of(self, reads: Iterable[KeyRead]) -> list[Operation]:
         """Return the operations for reads without a known result. A ``get`` includes details."""
-        operations: list[Fields] = []
+        operations: list[Operation] = []
         for op, key in dict.fromkeys(reads):
             if key not in self._by_op[op]:
                 is_get = op == "get"
                 operations += reads_of([key], self._details) if is_get else [{"op": op, "key": key}]
         return operations
 
-    def _fetch(self, operations: list[Fields]) -> None:
+    def _fetch(self, operations: list[Operation]) -> None:
         self.learn(operations, self._read(operations))
 
 
-def size_of(result: Fields) -> int:
+def size_of(result: Result) -> int:
     """Return the bytes of the string or the pages in a result."""
     if trees := result.get("trees"):
         return sum([len(data or b"") for leaves in trees for _, _, data in leaves])

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from raftcache.client.raw import OperationName
 from raftcache.gateway.redis.commands.databases import PREFIXES, end_of
 from raftcache.gateway.redis.scripts.messages import FETCH_KEYS, Script, Task
 
@@ -46,13 +47,13 @@ class QueueEnd(NamedTuple):
 class _Template(NamedTuple):
     """A read of the key ``before + ID + after``, where ``source`` says where to find the ID."""
 
-    op: str
+    op: OperationName
     before: bytes
     source: Position | QueueEnd
     after: bytes
 
 
-KeyRead: TypeAlias = tuple[str, bytes]
+KeyRead: TypeAlias = tuple[OperationName, bytes]
 """The name of an operation, and its key."""
 Peek: TypeAlias = Callable[[QueueEnd, int], list[bytes]]
 """Returns the elements that a number of pops would return, if they have been fetched."""
@@ -87,7 +88,7 @@ class KeyTemplates:
             _RECENT_CALLS.appendleft((self._call.digest, templates))
         self._call = None
 
-    def note_read(self, op: str, key: bytes) -> None:
+    def note_read(self, op: OperationName, key: bytes) -> None:
         """Record that the running script reads a key that it has not declared."""
         if len(self._reads) < READS_MAX:
             self._reads.append((op, key))
@@ -97,7 +98,7 @@ class KeyTemplates:
         if len(self._popped) < READS_MAX and 0 < len(element) <= _NAME_BYTES_MAX:
             self._popped[end] = element
 
-    def reads_with(self, op: str, key: bytes) -> list[KeyRead]:
+    def reads_with(self, op: OperationName, key: bytes) -> list[KeyRead]:
         """Predict the reads that will follow the read of a key that is not fetched yet."""
         if self._call is None or (op, key) not in self._reads or not key.startswith(PREFIXES):
             return []

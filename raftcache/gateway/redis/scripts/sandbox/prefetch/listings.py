@@ -4,10 +4,11 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from typing import NamedTuple, TypeAlias
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Condition, Operation, Result
 from raftcache.limits import RANGE_LIMIT_DEFAULT, RANGE_LIMIT_MAX
+from raftcache.store.collections.actions import CollectionType
 
-Reader: TypeAlias = Callable[[list[Fields]], list[Fields]]
+Reader: TypeAlias = Callable[[list[Operation]], list[Result]]
 """Returns the results of operations in the cluster."""
 
 
@@ -26,7 +27,7 @@ class Page(NamedTuple):
     max_create_rev: int
 
     @classmethod
-    def of(cls, span: Bounds, result: Fields) -> "Page":
+    def of(cls, span: Bounds, result: Result) -> "Page":
         """Return the page in the result of listing a span."""
         items = result["items"]
         # End at the last key, because its successor may exceed the maximum key length.
@@ -54,7 +55,7 @@ class Listings:
         self.counts: dict[Bounds, int] = {}
         self.revisions: dict[bytes, int] = {}
         """The ``mod_rev`` of each listed key."""
-        self.types: dict[bytes, str] = {}
+        self.types: dict[bytes, CollectionType] = {}
         """The type of each listed key that is a collection."""
         self.key_count = 0
         """The keys of all pages, which may overlap."""
@@ -68,21 +69,21 @@ class Listings:
             if page.covers(span.start):
                 return page
         limit = min(max(wanted, RANGE_LIMIT_DEFAULT), RANGE_LIMIT_MAX)
-        result = self._read(span, keys_only=True, limit=limit)
+        result = self._read(span, {"keys_only": True, "limit": limit})
         self.pages.append(page := Page.of(span, result))
         items = result["items"]
         self.revisions.update({item["key"]: item["mod_rev"] for item in items})
-        self.types.update({item["key"]: item["type"] for item in items if item.get("type")})
+        self.types.update({item["key"]: kind for item in items if (kind := item.get("type"))})
         self.key_count += len(items)
         return page
 
     def count(self, span: Bounds) -> int:
         """Return the number of keys in a span."""
         if span not in self.counts:
-            self.counts[span] = self._read(span, count_only=True)["count"]
+            self.counts[span] = self._read(span, {"count_only": True})["count"]
         return self.counts[span]
 
-    def conditions(self) -> list[Fields]:
+    def conditions(self) -> list[Condition]:
         """Return the conditions that all listed and counted ranges are unchanged."""
         conditions = [_counted(span, count) for span, count in self.counts.items()]
         for page in self.pages:
@@ -90,10 +91,10 @@ class Listings:
             conditions.append({**counted, "max_create_rev": page.max_create_rev})
         return conditions
 
-    def _read(self, span: Bounds, **options: int) -> Fields:
-        operation = {"op": "range", "start": span.start, "end": span.end, **options}
+    def _read(self, span: Bounds, options: Operation) -> Result:
+        operation: Operation = {"op": "range", "start": span.start, "end": span.end, **options}
         return self._read_all([operation])[0]
 
 
-def _counted(span: Bounds, count: int) -> Fields:
+def _counted(span: Bounds, count: int) -> Condition:
     return {"end": span.end, "key": span.start, "field": "count", "cmp": "=", "to": count}

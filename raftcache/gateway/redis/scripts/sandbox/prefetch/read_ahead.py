@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from itertools import combinations, islice
 from typing import Final
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.gateway.redis.commands.databases import PREFIXES, end_of
 from raftcache.gateway.redis.scripts.messages import FETCH_KEYS
 
@@ -131,7 +131,7 @@ class Neighbours:
         """Return the number of listed keys."""
         return len(self._listed)
 
-    def listing_from(self, key: bytes, script_count: int) -> list[Fields]:
+    def listing_from(self, key: bytes, script_count: int) -> list[Operation]:
         """Return the read that lists the keys from ``key`` on, unless they are listed already."""
         if not key.startswith(PREFIXES) or self._page_with(key) is not None:
             return []
@@ -142,7 +142,7 @@ class Neighbours:
         limit = min(AHEAD_KEYS * (script_count + len(self._pages)), LISTED_KEYS_MAX)
         return [{"op": "range", "start": key, "end": end, "keys_only": True, "limit": limit}]
 
-    def learn(self, listing: Fields, result: Fields) -> None:
+    def learn(self, listing: Operation, result: Result) -> None:
         """Keep the result of a listing."""
         page = Page.of(Bounds(listing["start"], listing["end"]), result)
         position = bisect_right(self._starts, page.span.start)

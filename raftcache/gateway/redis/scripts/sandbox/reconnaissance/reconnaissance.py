@@ -15,7 +15,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.gateway.redis.commands.plans import Arguments
 from raftcache.gateway.redis.resp.replies import Reply
 from raftcache.gateway.redis.scripts.sandbox.prefetch.fetched import Lacking, NotFetchedError
@@ -92,7 +92,7 @@ class Reconnaissance:
         if 1 < self._misses_in_row < self._misses_needed and arguments:
             self._guesses.learn(arguments, reply)
 
-    def run_operations(self, operations: list[Fields]) -> Any:
+    def run_operations(self, operations: list[Operation]) -> Any:
         """Return the results of a plain command beside scripts. The child may return None."""
         return self.call(lambda _: self._scratch.run(operations), [])
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation
 from raftcache.gateway.redis.commands.effects import keys_of
 from raftcache.store.collections.actions import ELEMENTS_MAX, Pop, Push, Put, PutScores, Remove
 
@@ -38,12 +38,12 @@ class _Series:
 
     __slots__ = ("element_count", "writes")
 
-    def __init__(self, write: Fields) -> None:
+    def __init__(self, write: Operation) -> None:
         self.writes = [write]
         self.element_count = 0
         """The total number of elements. It stays 0 until a second write is added."""
 
-    def extend(self, write: Fields) -> bool:
+    def extend(self, write: Operation) -> bool:
         """Add a write to this series. Return False if the write needs an operation of its own."""
         first = self.writes[0]
         if not _are_alike(first, write):
@@ -56,7 +56,7 @@ class _Series:
         self.element_count = count
         return True
 
-    def operation(self) -> Fields:
+    def operation(self) -> Operation:
         first = self.writes[0]
         if len(self.writes) == 1:
             return first
@@ -83,11 +83,11 @@ class CombinedWrites:
         """Return the number of operations."""
         return len(self._series)
 
-    def __iter__(self) -> Iterator[Fields]:
+    def __iter__(self) -> Iterator[Operation]:
         """Yield the operations in the order of their first writes."""
         return map(_Series.operation, self._series)
 
-    def add(self, write: Fields) -> None:
+    def add(self, write: Operation) -> None:
         """Append a write."""
         last = self._last.get(write["key"])
         if last is None or "action" not in write or not last.extend(write):
@@ -97,7 +97,7 @@ class CombinedWrites:
                 self._last |= dict.fromkeys(keys_of([write]), series)
 
 
-def _are_alike(first: Fields, second: Fields) -> bool:
+def _are_alike(first: Operation, second: Operation) -> bool:
     """Return whether two writes do the same to one collection, except for their elements."""
     one: Any = first.get("action")
     other: Any = second.get("action")

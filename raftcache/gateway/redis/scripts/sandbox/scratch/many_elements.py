@@ -7,7 +7,7 @@ never waits here, because a scratch copy returns each result at once.
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.errors import TooLarge
 from raftcache.gateway.redis.chunking.large_operations import execute_divided
 from raftcache.gateway.redis.commands.effects import is_pop, is_truncated
@@ -18,23 +18,24 @@ from raftcache.gateway.redis.resp.replies import LimitError, ReplyError
 
 @dataclass(slots=True)
 class _LocalTransaction:
-    execute: Callable[[Fields], Fields]
+    execute: Callable[[Operation], Result]
     chunk_bytes: int = TRANSACTION_BYTES_MAX
     room_bytes: int | None = None
 
-    async def execute_one(self, operation: Fields) -> Fields:
+    async def execute_one(self, operation: Operation) -> Result:
         try:
             return self.execute(operation)
         except LimitError as error:
             if not is_pop(operation):
                 raise
-            return {"ok": False, "error": TooLarge.code, "message": error.text}  # Try fewer.
+            message = error.text.decode(errors="surrogateescape")
+            return {"ok": False, "error": TooLarge.code, "message": message}  # Try fewer.
 
-    async def execute_all(self, operations: list[Fields]) -> Results:
+    async def execute_all(self, operations: list[Operation]) -> Results:
         return list(map(self.execute, operations))
 
 
-def execute_in_chunks(execute: Callable[[Fields], Fields], operation: Fields) -> Fields:
+def execute_in_chunks(execute: Callable[[Operation], Result], operation: Operation) -> Result:
     """Return the result of an operation. ``execute`` gets its chunks.
 
     Raises:
@@ -43,7 +44,7 @@ def execute_in_chunks(execute: Callable[[Fields], Fields], operation: Fields) ->
     try:
         execute_divided(_LocalTransaction(execute), operation).send(None)
     except StopIteration as end:
-        result: Fields = end.value
+        result: Result = end.value
         if is_truncated([result]):
             raise LimitError(result["message"]) from None
         return result

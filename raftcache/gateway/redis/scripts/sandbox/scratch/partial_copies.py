@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Operation, Result
 from raftcache.gateway.redis.commands.consumer_groups.plans import NEEDS_UPGRADE, operation_on
 from raftcache.gateway.redis.resp.replies import LimitError
 from raftcache.gateway.redis.scripts.messages import FETCH_KEYS
@@ -47,7 +47,13 @@ from raftcache.store.collections.partial import copy_of, filled, time_of
 from raftcache.store.collections.sorted_tree import missing_pages
 from raftcache.store.collections.tree import GapError, leaves_of
 from raftcache.store.collections.values import Collection
-from raftcache.store.model.commands import CollectionMove, CollectionPop, Copy
+from raftcache.store.model.commands import (
+    CollectionMove,
+    CollectionPop,
+    CollectionRead,
+    CollectionWrite,
+    Copy,
+)
 from raftcache.store.model.results import CopyResult
 
 AHEAD_PAGES_MAX: Final = 16
@@ -73,7 +79,7 @@ class _Revision(NamedTuple):
     key: bytes
     mod_rev: int
 
-    def read_of(self, action: ReadPages) -> Fields:
+    def read_of(self, action: ReadPages) -> Operation:
         return {"op": "collection_read", "key": self.key, "mod_rev": self.mod_rev, "action": action}
 
 
@@ -111,7 +117,7 @@ class PartialCopies:
         the keys in the cluster after ``RENAME`` and ``COPY``."""
         self._found: dict[_Revision, list[Wanted]] = {}
         """The pages that the last reconnaissance run has found, until they are fetched."""
-        self._prefetched: dict[_Revision, Fields] = {}
+        self._prefetched: dict[_Revision, Result] = {}
         """The results with found pages, until a command reaches a gap of their collection."""
 
     def handlers(self) -> Mapping[type, Handler]:
@@ -121,7 +127,7 @@ class PartialCopies:
         }
         return {**completing, Copy: self._copy}
 
-    def load(self, key: bytes, result: Fields) -> Collection:
+    def load(self, key: bytes, result: Result) -> Collection:
         """Build the partial copy of a collection from the result of its first read."""
         collection = collection_in(result)
         time_ms = time_of(_outcome_of(result)) if "rows" in result else 0
@@ -136,7 +142,7 @@ class PartialCopies:
         for pages in findings:
             self._found.setdefault(_Revision(pages.key, pages.mod_rev), []).extend(pages.wanted)
 
-    def missing_bytes(self, key: bytes, stat_of: Callable[[bytes], Fields]) -> int:
+    def missing_bytes(self, key: bytes, stat_of: Callable[[bytes], Result]) -> int:
         """Return the size of the pages that were not fetched."""
         if (original := self._originals.get(key)) is None:
             return 0
@@ -151,7 +157,9 @@ class PartialCopies:
                 self._originals.pop(command.target, None)
         return result
 
-    def _complete(self, handler: Handler, context: ExecutionContext, command: Any) -> Any:
+    def _complete(
+        self, handler: Handler, context: ExecutionContext, command: CollectionRead | CollectionWrite
+    ) -> Any:
         if type(command.action) in (CreateGroup, SetLastId):
             self._check_support(command.key)
         if type(command.action) in GROUP_ACTIONS:  # The clock of the copy shows the Unix time.
@@ -188,7 +196,7 @@ class PartialCopies:
         context.view.records[key] = msgspec.structs.replace(record, value=collection)
         self._on_filled(key)
 
-    def _fetch(self, original: _Original, collection: Collection, wanted: list[Wanted]) -> Fields:
+    def _fetch(self, original: _Original, collection: Collection, wanted: list[Wanted]) -> Result:
         """Read pages of a collection, and prefetch the pages that will probably be needed next."""
         revision = original.revision
         if self._fetched.is_offline:
@@ -251,7 +259,7 @@ class PartialCopies:
         return missing_pages(collection.numbered_trees[wanted.tree], sorted(members))
 
 
-def collection_in(result: Fields) -> Collection:
+def collection_in(result: Result) -> Collection:
     """Build a partial copy of a collection from the pages in a read's result."""
     collection = copy_of(_outcome_of(result))
     assert collection is not None, "the key exists"
@@ -287,7 +295,7 @@ def _encoded_bytes(pages: Wanted) -> int:
     return _WANTED_BYTES + len(pages.key or b"")
 
 
-def _key_with_gap(context: ExecutionContext, command: Any) -> bytes:
+def _key_with_gap(context: ExecutionContext, command: CollectionRead | CollectionWrite) -> bytes:
     """Return the key of the collection in which a command needs a page that is not fetched."""
     if isinstance(command, CollectionPop):
         return next(key for key in (command.key, *command.others) if context.view.get(key))
@@ -298,10 +306,10 @@ def _key_with_gap(context: ExecutionContext, command: Any) -> bytes:
         except GapError:
             return command.key
         return command.target
-    return bytes(command.key)
+    return command.key
 
 
-def _outcome_of(result: Fields) -> StreamOutcome:
+def _outcome_of(result: Result) -> StreamOutcome:
     return StreamOutcome(
         result["length"],
         result["collection_type"],

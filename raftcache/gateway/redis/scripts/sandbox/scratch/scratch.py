@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Condition, Item, Operation, OperationName, Result
 from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.gateway.redis.commands.databases import PREFIXES, unix_ms
 from raftcache.gateway.redis.commands.effects import (
@@ -43,7 +43,7 @@ from raftcache.gateway.redis.scripts.sandbox.prefetch.fetched import (
 from raftcache.gateway.redis.scripts.sandbox.prefetch.key_templates import KeyTemplates, QueueEnd
 from raftcache.gateway.redis.scripts.sandbox.prefetch.listings import Bounds, Listings, Reader
 from raftcache.limits import COMPARED_KEYS_MAX, GROUP_OPS_MAX
-from raftcache.operations import WRITE_OPS
+from raftcache.operations import WRITE_OPS, ConditionField
 from raftcache.protocol.replies import result_fields
 from raftcache.store.apply import reads, transactions, writes
 from raftcache.store.apply.context import (
@@ -57,6 +57,7 @@ from raftcache.store.apply.group_limits import exceeded_limit
 from raftcache.store.collections.actions import (
     AutoClaim,
     Claim,
+    CollectionType,
     Pop,
     PopRandom,
     Remove,
@@ -96,6 +97,7 @@ _HANDLERS: Final[dict[type, Handler]] = {
 _ON_DEADLINES: Final = frozenset({"stat", "set_deadline", "copy", "group"})
 """The operations that may read a key's expiry time."""
 _SETTING_DEADLINES: Final = frozenset({"set", "set_deadline", "copy"})
+_CLAIMS: Final = (Claim, AutoClaim)
 _PLAIN_READS: Final = frozenset({"get", "collection_read"})
 _UNKNOWN_TTL_MS: Final = 2**50
 """The placeholder TTL of a collection. The real TTL is fetched when an operation reads it."""
@@ -113,7 +115,7 @@ class Scratch:
         self._listed_prefixes: set[bytes] = set()
         self._changed: set[bytes] = set()
         self.written_bytes = 0
-        self.conditions: list[Fields] = []
+        self.conditions: list[Condition] = []
         """The commit conditions that validate what operations have read from single keys."""
         self.templates = KeyTemplates(run.transactions, self._peek)
         self.fetched = Fetched(read, run.details, self.templates)
@@ -138,7 +140,7 @@ class Scratch:
         # The clock stands still during a run, and absolute expiry times count from it.
         self._copy.time_ms = self._context.now_ms = run.unix_ms or unix_ms()
 
-    def run(self, operations: list[Fields]) -> Results:
+    def run(self, operations: list[Operation]) -> Results:
         """Execute the operations of a plan, and return their results.
 
         Raises:
@@ -173,7 +175,7 @@ class Scratch:
                 self._measure(key)
         return results
 
-    def _run_on_key(self, operations: list[Fields]) -> Results:
+    def _run_on_key(self, operations: list[Operation]) -> Results:
         """A fast path of :meth:`run` for the common case of one operation on one key."""
         [operation] = operations
         name, key = operation["op"], operation["key"]
@@ -200,7 +202,7 @@ class Scratch:
             self._measure(key)
         return results
 
-    def _note_members(self, operation: Fields, members: list[bytes]) -> None:
+    def _note_members(self, operation: Operation, members: list[bytes]) -> None:
         """Remember the members that a command returns, because they may be IDs."""
         self.fetched.patterns.note(members)
         if type(action := operation.get("action")) is Pop and len(members) == 1:
@@ -245,7 +247,7 @@ class Scratch:
         )
         return Changes(final, self.conditions, self.listings.conditions(), revisions=revisions)
 
-    def _prepare(self, operations: list[Fields], uses: dict[bytes, str]) -> None:
+    def _prepare(self, operations: list[Operation], uses: dict[bytes, str]) -> None:
         """Fetch what operations need and the copy lacks."""
         new = list(filterfalse(self._used.__contains__, uses))
         if self.fetched.is_offline:
@@ -278,7 +280,7 @@ class Scratch:
         if key.startswith(self._foreign_prefixes):
             raise EscalationError
 
-    def _require(self, key: bytes, field: str, value: object) -> None:
+    def _require(self, key: bytes, field: ConditionField, value: int) -> None:
         """Make the commit conditional on a key's field having this value."""
         if not self._is_large:
             self.conditions.append(condition(key, field, value))
@@ -298,7 +300,7 @@ class Scratch:
         known = self.fetched.revision(key)
         return self.listings.revisions.get(key) if known is None else known
 
-    def _first_read(self, key: bytes, use: str) -> str | None:
+    def _first_read(self, key: bytes, use: str) -> OperationName | None:
         """Return the read that the first operation on a key needs.
 
         A ``set`` needs nothing, a ``delete`` needs to know whether the key exists, and any other
@@ -325,7 +327,7 @@ class Scratch:
             self._absent.add(key)
         return exists
 
-    def _load(self, key: bytes, fetched: Fields) -> None:
+    def _load(self, key: bytes, fetched: Result) -> None:
         """Put a fetched key into the scratch copy, and record its condition for the commit."""
         if not fetched["mod_rev"]:
             self._require(key, "exists", False)
@@ -340,7 +342,7 @@ class Scratch:
         self._unchecked_deadlines[key] = deadline_ms
         self._measure(key)
 
-    def _check_deadlines(self, operations: list[Fields]) -> None:
+    def _check_deadlines(self, operations: list[Operation]) -> None:
         """Load the expiry times that operations will read, and add their commit conditions."""
         for operation in operations:
             name = operation["op"]
@@ -359,11 +361,11 @@ class Scratch:
             return
         stat = self.fetched.stat(key) if deadline_ms else {}
         self._require(key, "deadline_ms", stat.get("deadline_ms") or 0)
-        if stat.get("ttl_ms") is None:
+        if (ttl_ms := stat.get("ttl_ms")) is None:
             self._copy.touch(key, record, 0)
         else:
-            deadline_ms = self._copy.time_ms + max(1, stat["ttl_ms"])
-            self._copy.touch(key, record, deadline_ms, UNIX_TIME + stat["unix_ms"])
+            deadline_ms = self._copy.time_ms + max(1, ttl_ms)
+            self._copy.touch(key, record, deadline_ms, UNIX_TIME + (stat["unix_ms"] or 0))
 
     def _reset_limits(self) -> None:
         """Reset the store's per-request limits, so that reads may be as large as a scratch copy."""
@@ -373,7 +375,7 @@ class Scratch:
         context.largest_bytes = context.rewritten_bytes = 0
         context.long_integers.clear()
 
-    def _execute_any_size(self, operation: Fields) -> Fields:
+    def _execute_any_size(self, operation: Operation) -> Result:
         if "do" in operation and any(map(is_pop, operation["do"])):  # ``XREADGROUP``
             return execute_in_chunks(self._execute_any_size, operation)
         if "action" not in operation:
@@ -388,7 +390,7 @@ class Scratch:
             self._copy.records[operation["key"]] = before
         return execute_in_chunks(self._execute, operation)
 
-    def _execute(self, operation: Fields) -> Fields:
+    def _execute(self, operation: Operation) -> Result:
         context, command = self._context, self._commands.build(operation)
         if "do" in operation:
             result = transactions.execute_within_limits(context, command)
@@ -396,9 +398,10 @@ class Scratch:
             result = context.handlers[type(command)](context, command)
         if (message := exceeded_limit(command, result)) is not None:
             raise LimitError(f"ERR {message}")
-        return result_fields(result)
+        decoded: Result = result_fields(result)
+        return decoded
 
-    def _applied_writes(self, operations: list[Fields], results: Results) -> list[Fields]:
+    def _applied_writes(self, operations: list[Operation], results: Results) -> list[Operation]:
         """Return the writes that have succeeded, and complete the results of ``stat``."""
         applied = []
         for operation, result in zip(operations, results, strict=False):
@@ -416,11 +419,11 @@ class Scratch:
                 # A random pop would choose other members when it is divided.
                 if self._is_large and type(write.get("action")) is PopRandom:
                     write["action"] = Remove(result["members"] or [])
-                elif type(write.get("action")) in (Claim, AutoClaim):
-                    write["action"] = as_unconditional_claim(write["action"], result)
+                elif isinstance(action := write.get("action"), _CLAIMS):
+                    write["action"] = as_unconditional_claim(action, result)
         return applied
 
-    def _record(self, applied: list[Fields]) -> None:
+    def _record(self, applied: list[Operation]) -> None:
         """Keep the writes of one command for the commit."""
         for write in applied:
             name, key = write["op"], write.get("target") or write["key"]
@@ -436,7 +439,7 @@ class Scratch:
         if not (self._is_large or self._may_split) and len(self._combined) > GROUP_OPS_MAX:
             raise EscalationError
 
-    def _complete_stat(self, key: bytes, result: Fields) -> None:
+    def _complete_stat(self, key: bytes, result: Result) -> None:
         """Add the Unix expiry time and the size of unfetched pages to a ``stat`` result."""
         if result.get("ttl_ms") is not None:
             result["unix_ms"] = result["unix_ms"] or result["deadline_ms"]
@@ -451,9 +454,10 @@ class Scratch:
             self.budget.count_data(growth)
             self._used[key] = size
 
-    def _range(self, operation: Fields) -> Fields:
+    def _range(self, operation: Operation) -> Result:
         """List or count the keys with a prefix, including the effects of uncommitted writes."""
         prefix, after = operation["prefix"], operation.get("after", b"")
+        assert isinstance(after, bytes), "a range continues after a key"
         self._listed_prefixes.add(prefix)
         self._check_database(prefix)
         end = prefix_end(prefix)
@@ -473,10 +477,10 @@ class Scratch:
             keys += islice(filter(after.__ne__, merge(unused, own)), limit + 1 - len(keys))
             start = stop
         self.fetched.expected.extend(keys)
-        items = [{"key": key, "type": self._type_of(key)} for key in keys[:limit]]
+        items: list[Item] = [{"key": key, "type": self._type_of(key)} for key in keys[:limit]]
         return {"ok": True, "items": items, "more": len(keys) > limit}
 
-    def _type_of(self, key: bytes) -> str | None:
+    def _type_of(self, key: bytes) -> CollectionType | None:
         """Return the type of a listed key; None for a string."""
         record = self._copy.records.get(key)
         return (
@@ -495,7 +499,7 @@ class Scratch:
         return count - existed + self._copy.count(span, {})
 
 
-def _names_one_key(operation: Fields) -> bool:
+def _names_one_key(operation: Operation) -> bool:
     return "key" in operation and "target" not in operation and "others" not in operation
 
 
@@ -508,7 +512,7 @@ def _other_prefixes(databases: list[int]) -> tuple[bytes, ...]:
     return tuple(prefix for number, prefix in enumerate(PREFIXES) if number not in databases)
 
 
-def _first_collection(operations: list[Fields]) -> bytes | None:
+def _first_collection(operations: list[Operation]) -> bytes | None:
     """Return the key of the first operation on a collection, if there is one."""
     for operation in operations:
         if "action" in operation:

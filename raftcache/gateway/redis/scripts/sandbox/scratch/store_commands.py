@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftcache.client.raw import Fields
+from raftcache.client.raw import Condition, Operation
 from raftcache.gateway.redis.commands.databases import Database, DatabaseContext
 from raftcache.limits import STREAM_ENTRY_EXTRA_BYTES
 from raftcache.operations import GetWire, Scalar
@@ -16,6 +16,7 @@ from raftcache.protocol.operations import OperationBuilder
 from raftcache.protocol.refusals import FieldError
 from raftcache.protocol.schema import OPERATION_WIRES
 from raftcache.settings import Limits
+from raftcache.store.collections.actions import ReadAction, WriteAction
 from raftcache.store.collections.execute import stored_items
 from raftcache.store.model.commands import (
     COMPARES_BY_FIELD,
@@ -48,7 +49,7 @@ class StoreCommands:
         self._builder = OperationBuilder(GetWire(key=b""), limits, json=False)
         self._check_length = Database(0, DatabaseContext(value_bytes)).checked
 
-    def build(self, operation: Fields) -> Any:
+    def build(self, operation: Operation) -> Any:
         """Convert an operation, which is a dict, to the object that the store executes.
 
         For example, a ``collection_read`` operation becomes a :class:`CollectionRead`.
@@ -58,6 +59,7 @@ class StoreCommands:
         """
         name = operation["op"]
         if name == "collection_read":
+            assert isinstance(operation["action"], ReadAction), "the operation is a read"
             return CollectionRead(operation["key"], operation.get("type"), operation["action"])
         if name == "collection":
             return self._collection_write(operation)
@@ -73,8 +75,9 @@ class StoreCommands:
         except FieldError as error:
             return RejectedOperation(error.code, error.message)
 
-    def _collection_write(self, operation: Fields) -> CollectionWrite:
+    def _collection_write(self, operation: Operation) -> CollectionWrite:
         action = operation["action"]
+        assert isinstance(action, WriteAction), "the operation is a write"
         extra_bytes = STREAM_ENTRY_EXTRA_BYTES if operation["type"] == "stream" else 0
         for items in stored_items(action):
             if items and max(map(len, items)) > self._value_bytes:
@@ -87,6 +90,7 @@ class StoreCommands:
         return CollectionWrite(*fields)
 
 
-def _compare(condition: Fields) -> Compare:
+def _compare(condition: Condition) -> Compare:
+    assert condition["field"] != "count", "no plan has a condition on a range"
     kind = COMPARES_BY_FIELD.get(condition["field"], Compare)
     return kind(condition["key"], condition["field"], condition["cmp"], condition["to"])

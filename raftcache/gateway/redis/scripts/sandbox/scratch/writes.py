@@ -5,10 +5,17 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftcache.client.raw import Fields
-from raftcache.gateway.redis.commands.effects import keys_of, takes_new_entries
+from raftcache.client.raw import Operation, Result
+from raftcache.gateway.redis.commands.effects import keys_of, takes_new_entries, without
 from raftcache.limits import TTL_MS_MAX
-from raftcache.store.collections.actions import AutoClaim, Claim, Find, Ranks, RemoveRange
+from raftcache.store.collections.actions import (
+    AutoClaim,
+    Claim,
+    Find,
+    Ranks,
+    RemoveEqual,
+    RemoveRange,
+)
 
 FINAL_VALUE_BYTES: Final = 256
 """The maximum length of a final value that is sent instead of the writes that produced it."""
@@ -25,24 +32,24 @@ _DECIDED: Final = ("only", "prev")
 _OF_VALUES: Final = frozenset({"set", "incr", "incr_float", "append"})
 
 
-def without_decisions(write: Fields) -> Fields:
+def without_decisions(write: Operation) -> Operation:
     """Prepare a write for the commit, after it has succeeded on the scratch copy.
 
     The options ``only`` and ``prev`` are removed, and a pop returns no elements.
     """
     if write.keys().isdisjoint(_DECIDED):
         return write | {"quiet": True} if write["op"] == "collection" else write
-    return {name: value for name, value in write.items() if name not in _DECIDED}
+    return without(write, *_DECIDED)
 
 
-def is_idle_poll(operation: Fields, result: Fields) -> bool:
+def is_idle_poll(operation: Operation, result: Result) -> bool:
     """Return whether a consumer has found no entry, so that there is nothing to commit."""
     return result.get("count") == 0 and (
         takes_new_entries(operation) or type(operation.get("action")) is AutoClaim
     )
 
 
-def as_unconditional_claim(action: Claim | AutoClaim, result: Fields) -> Claim:
+def as_unconditional_claim(action: Claim | AutoClaim, result: Result) -> Claim:
     """Return a claim of exactly the entries in a result. More entries are idle at the commit."""
     ids = [*(result.get("members") or ()), *(result.get("deleted") or ())]
     if isinstance(action, Claim):
@@ -50,7 +57,9 @@ def as_unconditional_claim(action: Claim | AutoClaim, result: Fields) -> Claim:
     return Claim(action.group, action.consumer, ids, just_ids=action.just_ids)
 
 
-def as_removal_by_rank(removal: Fields, length: int, execute: Callable[[Fields], Fields]) -> Fields:
+def as_removal_by_rank(
+    removal: Operation, length: int, execute: Callable[[Operation], Result]
+) -> Operation:
     """Convert an ``LREM`` to a removal by rank, so that the nodes need not search a long list.
 
     The rank stays valid, because a commit requires that the list has not changed. With several
@@ -59,6 +68,7 @@ def as_removal_by_rank(removal: Fields, length: int, execute: Callable[[Fields],
     if length <= _SHORT_LIST:
         return removal
     action = removal["action"]
+    assert isinstance(action, RemoveEqual), "the operation belongs to LREM"
     search = Find(action.element, action.reverse, limit=1 if action.limit == 1 else 2)
     ranks = execute(removal | {"op": "collection_read", "action": search})["numbers"]
     if len(ranks) > 1:
@@ -68,25 +78,25 @@ def as_removal_by_rank(removal: Fields, length: int, execute: Callable[[Fields],
 
 
 def merged(
-    writes: list[Fields], value_of: Callable[[bytes], bytes | None], absent: Container[bytes]
-) -> list[Fields]:
+    writes: list[Operation], value_of: Callable[[bytes], bytes | None], absent: Container[bytes]
+) -> list[Operation]:
     """Return the writes. If a key ends as a short string, one ``set`` replaces all its writes.
 
     The ``set`` takes the position of the key's first write. Keys in multi-key operations keep their
     writes. The ``absent`` keys do not exist before the first write.
     """
-    by_key: dict[bytes, list[Fields]] = {}
+    by_key: dict[bytes, list[Operation]] = {}
     kept: set[bytes] = set()
     for write in writes:
         by_key.setdefault(write["key"], []).append(write)
         if "target" in write or "others" in write:
             kept.update(keys_of([write]))
-    finals: dict[bytes, list[Fields]] = {}
+    finals: dict[bytes, list[Operation]] = {}
     for key, own in by_key.items():
         value = None if key in kept else value_of(key)
         if value is not None and len(value) <= _final_bytes_max(own):
             finals[key] = _final_writes(key, value, own, is_new=key in absent)
-    result: list[Fields] = []
+    result: list[Operation] = []
     for write in writes:
         if (final := finals.get(write["key"])) is None:
             result.append(write)
@@ -97,8 +107,8 @@ def merged(
 
 
 def with_absolute_expiries_last(
-    writes: list[Fields], unix_ms_of: Callable[[bytes], int | None]
-) -> list[Fields]:
+    writes: list[Operation], unix_ms_of: Callable[[bytes], int | None]
+) -> list[Operation]:
     """Return the writes, with each future absolute expiry time after all other uses of its key.
 
     If such a time passes before the commit, the leader deletes the key instead. A later write of
@@ -108,13 +118,13 @@ def with_absolute_expiries_last(
     if not any("unix_ms" in write for write in writes):
         return writes
     last_uses = {key: write for write in writes for key in keys_of([write])}
-    result: list[Fields] = []
-    postponed: dict[bytes, Fields] = {}
+    result: list[Operation] = []
+    postponed: dict[bytes, Operation] = {}
     for write in writes:
         key = write["key"]
-        if "unix_ms" in write and write["ttl_ms"] > 0 and last_uses[key] is not write:
-            postponed[key] = {name: item for name, item in write.items() if name != "if_ttl"}
-            result.append({name: item for name, item in write.items() if name != "unix_ms"})
+        if "unix_ms" in write and (write["ttl_ms"] or 0) > 0 and last_uses[key] is not write:
+            postponed[key] = without(write, "if_ttl")
+            result.append(without(write, "unix_ms"))
             continue
         if write["op"] == "copy" and key in postponed:
             postponed[write["target"]] = postponed[key] | {"key": write["target"]}
@@ -123,15 +133,17 @@ def with_absolute_expiries_last(
     return result + final
 
 
-def _final_bytes_max(writes: list[Fields]) -> int:
+def _final_bytes_max(writes: list[Operation]) -> int:
     """Return the length up to which a final value is cheaper than these writes to its key."""
     saved_writes = sum(write["op"] in _OF_VALUES for write in writes) - 1
     return FINAL_VALUE_BYTES + REWRITE_BYTES * max(saved_writes, 0)
 
 
-def _final_writes(key: bytes, value: bytes, writes: list[Fields], *, is_new: bool) -> list[Fields]:
+def _final_writes(
+    key: bytes, value: bytes, writes: list[Operation], *, is_new: bool
+) -> list[Operation]:
     """Replace the writes to a string with operations that set its final value and expiry time."""
-    lifetime: Fields = {} if is_new else {"keep_ttl": True}
+    lifetime: Operation = {} if is_new else {"keep_ttl": True}
     deadline = None
     has_new_value = False
     for write in writes:
@@ -142,12 +154,12 @@ def _final_writes(key: bytes, value: bytes, writes: list[Fields], *, is_new: boo
         elif name not in _OF_VALUES or (name == "set" and not write.get("keep_ttl")):
             lifetime = {"ttl_ms": write["ttl_ms"]} if name == "set" and "ttl_ms" in write else {}
             deadline = None
-    final = {"op": "set", "key": key, "value": value}
+    final: Operation = {"op": "set", "key": key, "value": value}
     if not has_new_value:
         return list(writes)
     if deadline is None:
         return [final | lifetime]
-    deadline = {name: item for name, item in deadline.items() if name != "if_ttl"}
+    deadline = without(deadline, "if_ttl")
     is_plain = "unix_ms" not in deadline and 0 < (deadline["ttl_ms"] or 0) <= TTL_MS_MAX
     if is_plain and "keep_ttl" not in lifetime:
         return [final | {"ttl_ms": deadline["ttl_ms"]}]
