@@ -5,6 +5,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import ClassVar
 
+from raftcache.common.system.cluster_support import ADVICE_FOR_WINDOWS
+
 EXIT_OK = 0
 EXIT_CHECK_FAILED = 1
 EXIT_UNKNOWN = 2
@@ -74,6 +76,18 @@ class NoCluster(OrchestratorError):  # noqa: N818 - named for the fact
 
     code = "no_cluster"
     exit_code = EXIT_UNAVAILABLE
+
+
+class UnsupportedSystem(OrchestratorError):  # noqa: N818 - named for the fact
+    """This is Windows, where only the clients work."""
+
+    code = "unsupported_system"
+    exit_code = EXIT_UNAVAILABLE
+
+    def __init__(self) -> None:
+        super().__init__(
+            "a local cluster and the command line need Linux or macOS", hint=ADVICE_FOR_WINDOWS
+        )
 
 
 class NoQuorum(OrchestratorError):  # noqa: N818 - named for the fact

@@ -6,6 +6,9 @@ install, so that pytest still runs the tests that need no cluster.
 
 import pytest
 
+from raftcache.common.system.cluster_support import CAN_RUN_CLUSTER
+
+from .errors import UnsupportedSystem
 from .extra import MissingPackage, require_extra
 from .fixture_options import add_marker, add_options
 
@@ -16,7 +19,8 @@ def _obstacle() -> str:
         return "this needs pytest 7 or newer: pip install --upgrade pytest"
     try:
         require_extra()
-    except MissingPackage as error:
+    except MissingPackage as missing:
+        error = missing if CAN_RUN_CLUSTER else UnsupportedSystem()
         return f"{error.message}: {error.hint}"
     return ""
 

@@ -27,4 +27,8 @@ if not TYPE_CHECKING:  # or type checkers would accept any name
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         from importlib import import_module  # noqa: PLC0415 - see above
 
-        return getattr(import_module(".client", __name__), name)
+        try:
+            client = import_module(".client", __name__)
+        except AttributeError as error:  # `from raftcache import Client` would hide its cause
+            raise ImportError(f"raftcache.client can't be imported: {error}") from error
+        return getattr(client, name)

@@ -15,8 +15,9 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from raftcache.common.process.imports import permanent_imports
+from raftcache.common.system.cluster_support import CAN_RUN_CLUSTER
 
-from ..errors import EXIT_BROKEN_PIPE, EXIT_INTERRUPTED, EXIT_OUTPUT_FAILED
+from ..errors import EXIT_BROKEN_PIPE, EXIT_INTERRUPTED, EXIT_OUTPUT_FAILED, UnsupportedSystem
 from .blocking_output import OutputFailed, make_output_blocking
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ _INTERRUPT_AGAIN_SECONDS = 0.01
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command; return its exit code. No exception escapes."""
+    if not CAN_RUN_CLUSTER:
+        return _refuse_system(sys.argv[1:] if arguments is None else arguments)
     outcome = "the command was interrupted, and"
     try:
         if arguments is None:
@@ -66,6 +69,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return EXIT_OUTPUT_FAILED
     finally:
         _ignore_interrupts()
+
+
+def _refuse_system(arguments: Sequence[str]) -> int:
+    """Say where the commands work. Their modules can't even be imported on this system."""
+    from .console import Console
+    from .registry import LISTED
+
+    verb = next((word for word in arguments if word in LISTED), "help")
+    error = UnsupportedSystem()
+    console = Console(verb, as_json="--json" in arguments)
+    console.error(error.code, error.message, error.hint, error.exit_code)
+    return error.exit_code
 
 
 def _handle_interrupts() -> None:

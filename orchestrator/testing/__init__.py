@@ -20,11 +20,12 @@ assertions.
 """
 
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from raftcache.client.fixture_client import fixture
+from raftcache.common.system.cluster_support import CAN_RUN_CLUSTER
 
 try:
     from ..extra import MissingPackage, require_extra
@@ -35,10 +36,15 @@ except MissingPackage as error:
 
 from ..errors import OrchestratorError, UsageError
 from ..fixture_options import add_marker, add_options
-from .cluster import RaftCluster
 from .current import Current
-from .pool import Pool, Shape, read_shape
-from .recording import RecordingClient
+from .unsupported import Unsupported
+
+if TYPE_CHECKING or CAN_RUN_CLUSTER:
+    from .cluster import RaftCluster
+    from .pool import Pool, Shape, read_shape
+    from .recording import RecordingClient
+else:
+    Pool = RaftCluster = RecordingClient = Shape = Unsupported
 
 __all__ = ["RaftCluster", "RecordingClient"]
 

@@ -4,15 +4,18 @@ Processes that a test starts find it through the environment variable that `bin/
 too.
 """
 
+from __future__ import annotations
+
 import itertools
 import os
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.discovery import ENDPOINTS_VARIABLE
 from raftcache.client.fixture_client import fixture
 
-from .cluster import RaftCluster
+if TYPE_CHECKING:  # This module is also imported on Windows.
+    from .cluster import RaftCluster
 
 
 class Current:

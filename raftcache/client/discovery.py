@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from raftcache.common.process.environment import read_variable
+from raftcache.common.system.cluster_support import ADVICE_FOR_WINDOWS, CAN_RUN_CLUSTER
 from raftcache.common.system.unix_sockets import HAS_UNIX_SOCKETS, accepts_connections
 from raftcache.common.system.working_folders import link_to_folder_of
 
@@ -16,7 +17,11 @@ OWNER_CREDENTIAL: Final = Path("credentials") / "client-admin.json"
 _PORT: Final = 7400
 """The default port for clients of a node that `raftcache node` runs."""
 _STATE: Final = Path(".cluster") / "cluster.json"
-_ADVICE: Final = "start it with `raftcache up`, or in a clone with `bin/cluster up`"
+_ADVICE: Final = (
+    "start it with `raftcache up`, or in a clone with `bin/cluster up`"
+    if CAN_RUN_CLUSTER
+    else ADVICE_FOR_WINDOWS
+)
 
 
 class _Node(msgspec.Struct):

@@ -5,13 +5,12 @@ So an object remembers the :func:`generation` in which it was created, and compa
 """
 
 import mmap
-import sys
 from _thread import RLock
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from os import getpid
 from typing import Final
 
-_MADV_WIPEONFORK: Final = 18
+from raftcache.common.system.fork_page import map_fork_page
 
 
 class _Process:
@@ -24,12 +23,7 @@ class _Process:
     def __init__(self, number: int) -> None:
         self.generation = number
         self.pid = getpid()
-        self.page = mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE)
-        self.is_page_wiped = False
-        if sys.platform == "linux":
-            with suppress(OSError):  # before Linux 4.14, and in some sandboxes
-                self.page.madvise(_MADV_WIPEONFORK)
-                self.is_page_wiped = True
+        self.page, self.is_page_wiped = map_fork_page()
         self.page[0] = 1
         self.lock = RLock()
 

@@ -17,6 +17,7 @@ import math
 import os
 from contextlib import suppress
 from operator import attrgetter
+from socket import gethostname
 from typing import Final
 
 import msgspec
@@ -350,7 +351,7 @@ class Queue:
     def _own_label(self) -> bytes:
         if self._label is not None:
             return self._label
-        return f"{os.uname().nodename}:{os.getpid()}".encode()  # not earlier: it may fork
+        return f"{gethostname()}:{os.getpid()}".encode()  # not earlier: it may fork
 
     def _wait(self, held: Held, limits: Limits) -> Steps[bool]:
         mine = held.fence

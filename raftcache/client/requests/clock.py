@@ -4,16 +4,13 @@ The cluster keeps the real time while a program's tests use freezegun or time-ma
 avoids ``time.monotonic``, which freezegun replaces. Neither changes the clocks that are read here.
 """
 
-import time
-from collections.abc import Callable
-from functools import partial
 from typing import Final
 
-now_s: Final[Callable[[], float]] = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
+from raftcache.common.system import clocks
+
+now_s: Final = clocks.monotonic_s
 """Return the time in seconds."""
-since_boot_s: Final[Callable[[], float]] = partial(
-    time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
-)
+since_boot_s: Final = clocks.since_boot_s
 """Return the seconds of another clock, which continues while the host is suspended."""
 
 

@@ -3,6 +3,7 @@
 import math
 import os
 from collections.abc import Iterable
+from socket import gethostname
 from typing import Final, Protocol
 
 import msgspec
@@ -25,7 +26,7 @@ purpose = ""
 
 def client_name() -> str:
     """Return the name by which operators know this process: ``host:pid``."""
-    name = f"{os.uname().nodename}:{os.getpid()}{purpose}"
+    name = f"{gethostname()}:{os.getpid()}{purpose}"
     # A codec would be imported on first use, which needs a free file descriptor.
     return ascii(name)[1:-1][-CLIENT_NAME_MAX:]
 

@@ -39,7 +39,10 @@ def limit_silence(zmq_socket: "zmq.Socket[bytes]", seconds: int | None = None) -
     zmq_socket.setsockopt(zmq.TCP_KEEPALIVE_IDLE, probe_seconds(seconds))
     zmq_socket.setsockopt(zmq.TCP_KEEPALIVE_INTVL, probe_seconds(seconds))
     zmq_socket.setsockopt(zmq.TCP_KEEPALIVE_CNT, _KEEPALIVE_PROBES)
-    zmq_socket.setsockopt(zmq.TCP_MAXRT, (seconds or SILENCE_SECONDS) * 1_000)
+    # Windows gives up after a few retransmissions anyway. Wine refuses the option, and libzmq then
+    # aborts the process.
+    if sys.platform != "win32":
+        zmq_socket.setsockopt(zmq.TCP_MAXRT, (seconds or SILENCE_SECONDS) * 1_000)
 
 
 def keep_busy_clients(zmq_socket: "zmq.Socket[bytes]") -> None:

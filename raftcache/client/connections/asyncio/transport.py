@@ -89,7 +89,7 @@ class AsyncTransport:
                         return reply
                 self._check_open(call)
                 for endpoint in call.to_connect_ahead(asked.endpoint for asked in sent.values()):
-                    with contextlib.suppress(zmq.ZMQError):  # reported when the node is asked
+                    with contextlib.suppress(OSError, zmq.ZMQError):  # reported when it is asked
                         self._connection(loop, endpoint)
                 step = call.next_step(now_ms())
                 if isinstance(step, routing.Pause):
@@ -107,7 +107,7 @@ class AsyncTransport:
                     )
                     try:
                         sent[current] = connection = self._connection(loop, step.endpoint)
-                    except zmq.ZMQError as error:
+                    except (OSError, zmq.ZMQError) as error:
                         call.settle(now_ms(), routing.NotSent(reason_of(error)), step.endpoint)
                         current = None
                     else:

@@ -1,12 +1,12 @@
 """Connections that are used in the background, apart from the calls of their client."""
 
 import contextlib
-from _socket import socketpair  # gevent replaces that of `socket`
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from raftcache.client.client_key import ClientKey
 from raftcache.client.requests.routing import Routing
+from raftcache.common.system.client_sockets import socketpair
 
 from .transport import BlockingTransport
 from .worker import Worker

@@ -10,7 +10,6 @@ that accepts it.
 
 import contextlib
 import math
-import select
 import struct
 from collections.abc import Callable
 from typing import Any, Final
@@ -22,6 +21,7 @@ from raftcache.client.client_key import KEY_VARIABLE, ClientKey
 from raftcache.client.forks import generation
 from raftcache.client.requests.clock import now_ms
 from raftcache.common.network.monitors import open_monitor
+from raftcache.common.system.client_sockets import POLL_READABLE
 from raftcache.common.system.tcp_keepalive import limit_silence
 from raftcache.limits import CLIENT_HANDSHAKE_MS
 
@@ -171,7 +171,7 @@ class Connection:
             assert new_poll is not None, "otherwise no caller waits itself"
             signals = new_poll()
             for descriptor in self.descriptors:
-                signals.register(descriptor, select.POLLIN)
+                signals.register(descriptor, POLL_READABLE)
             self._signals = signals
         while (left_ms := until_ms - now_ms()) > 0 and self._signals.poll(left_ms):
             if self._generation != generation():  # a signal handler has forked

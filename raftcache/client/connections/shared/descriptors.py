@@ -10,6 +10,8 @@ from typing import Final
 
 import zmq
 
+from raftcache.common.system.client_sockets import descriptor_limit
+
 FOR_CONTEXT: Final = 16
 """A context takes five. The others are for threads that open files at the same time."""
 FOR_CONNECTION: Final = 5
@@ -27,8 +29,10 @@ def are_free(count: int) -> bool:
     This opens none, and does not release the interpreter's lock, so that other threads of the
     program do not take them meanwhile.
     """
-    limit = os.sysconf("SC_OPEN_MAX")
-    for number in reversed(range(limit if 0 <= limit < 2**31 else 2**31)):
+    limit = descriptor_limit()
+    if limit is None:
+        return True
+    for number in reversed(range(limit)):
         try:
             os.get_inheritable(number)
         except OSError:

@@ -54,7 +54,7 @@ def test_only_one_module_of_the_client_reads_a_clock():
 
     found = {path.name: uses for path in paths if (uses := uses_of_other_clocks(path.read_text()))}
 
-    assert found.pop("clock.py")
+    assert uses_of_other_clocks((ROOT / "raftcache/common/system/clocks.py").read_text())
     assert found == {}
 
 
