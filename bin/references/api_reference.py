@@ -267,7 +267,7 @@ def _unquoted(annotation: ast.expr | None) -> str:
     if isinstance(annotation, ast.Constant):
         return str(annotation.value)
     text = ast.unparse(annotation) if annotation else "Any"
-    return re.sub(r"(?:Blocking)?(\w*Client)Base", r"\1", text)  # users know only the subclasses
+    return re.sub(r"Commands|ClientBase", "Client", text)  # users know only the subclasses
 
 
 def _markdown(doc: str) -> str:

@@ -11,8 +11,8 @@ from raftcache.errors import TooLarge
 from raftcache.operations import BACKGROUND_OPS
 
 from .async_watch import AsyncWatch
-from .client_base import AsyncClientBase, Endpoints, Folder
-from .commands import Commands, as_coroutine
+from .client_base import ClientBase, Endpoints, Folder
+from .commands import AsyncCommands
 from .connections.asyncio.batching import BatchQueue
 from .connections.asyncio.direct_calls import AsyncDirectCalls, Deliver
 from .connections.asyncio.session import AsyncSessionManager
@@ -46,7 +46,7 @@ CANCELLED_WORKERS_S = 1.0
 _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
 
 
-class AsyncClient(AsyncClientBase[V]):
+class AsyncClient(AsyncCommands[V], ClientBase[V]):
     """An asyncio client of a Raft Cache cluster, with the methods of :class:`Client` as coroutines.
 
     It gives the same guarantees as :class:`Client` and has the same arguments. Any number of calls
@@ -166,8 +166,6 @@ class AsyncClient(AsyncClientBase[V]):
         Its methods take and return keys without the prefix. By default, it has the same codec.
         """
         return AsyncNamespace(self, prefix, codec)
-
-    count = as_coroutine(Commands[V].count)
 
     def lock(
         self,

@@ -1,12 +1,13 @@
 """The settings, the listeners and the session state of a client, blocking or not."""
 
+# ruff: noqa: SLF001 - the root is a client, too
+
 import weakref
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
 from .client_key import find_key
-from .commands import AsyncCommands, Commands
 from .connections.blocking.write_queue import WriteQueue
 from .connections.shared.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
 from .forks import RenewedAfterFork, process_lock
@@ -62,7 +63,11 @@ class AsyncCodecOptions(CodecOptions[C], Generic[C], total=False):
 
 
 class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
-    """A client without its connections."""
+    """A client without its connections.
+
+    A namespace has only ``_prefix``, ``_requests`` and ``_timeout``. So public methods and recipes
+    reach all other state through ``_root``.
+    """
 
     _sessions: SessionManager
     _prefix = b""
@@ -119,7 +124,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         return f"<{type(self).__name__} of {', '.join(self._routing.endpoints)}: {how}>"
 
     def _advice(self) -> str:
-        return f"create one there, with the endpoints {','.join(self._routing.endpoints)}"
+        return f"create one there, with the endpoints {','.join(self._root._routing.endpoints)}"
 
     def add_listener(self, listener: Listener) -> None:
         """Call ``listener`` with the new :class:`State` when the state of the session changes.
@@ -131,7 +136,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         ``RequestError``. An asyncio client calls it once, in its event loop, and does not await its
         result: to use the client, the listener must start a task.
         """
-        self._listeners.append(listener)
+        self._root._listeners.append(listener)
 
     def remove_listener(self, listener: Listener) -> None:
         """Stop calling ``listener``.
@@ -139,13 +144,13 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         Raises:
             ValueError: It is not a listener of this client.
         """
-        if listener not in self._listeners:
+        if listener not in self._root._listeners:
             raise ValueError(f"{listener!r} is not a listener of this client")
-        self._listeners.remove(listener)
+        self._root._listeners.remove(listener)
 
     @property
     def _root(self) -> Any:
-        """The client that has the connections and takes whole keys."""
+        """The client that owns the connections and the session, and adds no prefix to keys."""
         return self
 
     @property
@@ -159,14 +164,14 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     @property
     def state(self) -> State | None:
         """The state of the session. None: the client has not opened one yet."""
-        self._notice_fork()
-        session = self._session
+        self._root._notice_fork()
+        session = self._root._session
         return None if session is None else session.state(now_ms())
 
     def write_stats(self) -> dict[str, int]:
         """Return how many writes with ``wait=False`` were ``written``, and have ``failed``."""
-        self._notice_fork()
-        if (queue := self._write_queue) is None:
+        self._root._notice_fork()
+        if (queue := self._root._write_queue) is None:
             return {"written": 0, "failed": 0}
         return {"written": queue.written, "failed": queue.failed}
 
@@ -188,8 +193,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         return waiting
 
     def _set_later(self, fields: maps.Operation) -> Steps[int]:
-        write = {**fields, "key": self._prefix + fields["key"]}
-        yield from self._root._enqueue([write])  # noqa: SLF001
+        yield from self._enqueue([dict(fields)])
         return 0
 
     def _flush(self, timeout: Seconds | None) -> Steps[None]:
@@ -243,14 +247,6 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
                 return self._await(step.result)
             case Changed():
                 return self._await_change(step)
-
-
-class BlockingClientBase(Commands[V], ClientBase[V]):
-    """A :class:`Client`, as far as its locks and queues need it."""
-
-
-class AsyncClientBase(AsyncCommands[V], ClientBase[V]):
-    """An :class:`AsyncClient`, as far as its locks and queues need it."""
 
 
 def check_client(client: object, name: str, other: str, *, is_async: bool) -> None:

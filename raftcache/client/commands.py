@@ -493,7 +493,7 @@ class Commands(
     """
 
     _prefix: bytes
-    _flush: Callable[..., Steps[None]]
+    _root: Any
 
     @overload
     def get(
@@ -632,7 +632,8 @@ class Commands(
 
     def flush(self, *, timeout: Seconds | None = None) -> None:
         """Wait until each earlier write with ``wait=False`` is done or has failed."""
-        return self._run(self._flush(timeout))
+        steps: Steps[None] = self._root._flush(timeout)  # noqa: SLF001 - the root is a client, too
+        return self._run(steps)
 
     # Questions about the nodes
 
@@ -753,6 +754,8 @@ class AsyncCommands(
 ):
     """The commands of :class:`Commands` as coroutines."""
 
+    _prefix: bytes
+    _root: Any
     _requests: RequestBuilder[V]
     _seconds: Callable[..., float]
 
@@ -800,6 +803,7 @@ class AsyncCommands(
 
     get_record = as_coroutine(Commands[V].get_record)
     range = as_coroutine(Commands[V].range)
+    count = as_coroutine(Commands[V].count)
     exists = as_coroutine(Commands[V].exists)
     ttl = as_coroutine(Commands[V].ttl)
     clear = as_coroutine(Commands[V].clear)

@@ -15,12 +15,8 @@ from types import TracebackType
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from raftcache.client.block_end import Block, after_aexit, at_end, entered, noticed_end
-from raftcache.client.client_base import (
-    AsyncClientBase,
-    BlockingClientBase,
-    ClientBase,
-    check_client,
-)
+from raftcache.client.client_base import ClientBase, check_client
+from raftcache.client.commands import AsyncCommands, Commands
 from raftcache.client.requests.durations import parse_acquire_timeout, parse_lock_timeout
 from raftcache.client.requests.sessions import SessionListener, State
 from raftcache.client.requests.steps import Steps
@@ -30,7 +26,7 @@ from raftcache.errors import RequestError, Timeout
 
 from .lease_queue import LAST_REPLY_S, Contenders, Held, Limits, Queue
 
-C = TypeVar("C", bound=ClientBase[Any])
+C = TypeVar("C", bound=Commands[Any] | AsyncCommands[Any])
 T = TypeVar("T")
 OnRisk: TypeAlias = Callable[[Held], None] | None
 
@@ -46,10 +42,11 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         other = name.removeprefix("Async") if is_async else f"Async{name}"
         check_client(client, name, other, is_async=is_async)
         self._client: C = client._root  # the queue has whole keys
+        self._state: ClientBase[Any] = client._root
         self._queue = queue = queue_in(namespace=client._prefix)
         self._timeout = parse_lock_timeout(timeout)
         self._on_risk = on_risk
-        self._entered: list[Held] = client._entered.setdefault(queue.prefix, [])
+        self._entered: list[Held] = self._state._entered.setdefault(queue.prefix, [])
         """The places of open ``with`` blocks, in order, for this client and name."""
         self._acquired: list[Held] = []
         """The places that this object has acquired and not released, in order."""
@@ -69,7 +66,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         seconds = self._timeout if timeout is None else parse_acquire_timeout(timeout)
         if seconds == math.inf:
             self._check_not_held(owner)
-        limits = Limits(seconds, self._client._timeout, self._client._round_trip)
+        limits = Limits(seconds, self._state._timeout, self._state._round_trip)
         enter = self._queue.enter if seconds else self._queue.try_once
         held = yield from enter(begun, limits)
         if held is not None:
@@ -174,7 +171,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         self._forget(held)
         if not held.is_over:
             spec = self._queue.leaving(held)
-            self._client._delete_later(held.session, spec)
+            self._state._delete_later(held.session, spec)
 
     def _forget(self, held: Held) -> None:
         with suppress(ValueError):  # it was released before, or through another object
@@ -255,7 +252,7 @@ class ElectionBase(LeaseHolderBase[C]):
         super().__init__(client, queue, timeout, on_risk)
 
 
-class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
+class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
     """Holds places of a queue, in a ``with`` block or by ``acquire`` and ``release``."""
 
     def acquire(self, timeout: Seconds | None = None) -> Held | None:
@@ -337,7 +334,7 @@ class _LeaseHolder(LeaseHolderBase[BlockingClientBase[Any]]):
             self.release(held)
 
 
-class Lock(LockBase[BlockingClientBase[Any]], _LeaseHolder):
+class Lock(LockBase[Commands[Any]], _LeaseHolder):
     """A distributed lock with a name.
 
         with Lock(cache, "nightly") as held:
@@ -361,7 +358,7 @@ class Lock(LockBase[BlockingClientBase[Any]], _LeaseHolder):
     """
 
 
-class Semaphore(SemaphoreBase[BlockingClientBase[Any]], _LeaseHolder):
+class Semaphore(SemaphoreBase[Commands[Any]], _LeaseHolder):
     """A distributed semaphore: at most ``places`` clients hold it at a time.
 
     It has the same guarantees as :class:`Lock`, including the fence. All clients must use the same
@@ -369,7 +366,7 @@ class Semaphore(SemaphoreBase[BlockingClientBase[Any]], _LeaseHolder):
     """
 
 
-class Election(ElectionBase[BlockingClientBase[Any]], _LeaseHolder):
+class Election(ElectionBase[Commands[Any]], _LeaseHolder):
     """A leader election among the clients that use the same name.
 
         with Election(cache, "cron", candidate=hostname) as leadership:
@@ -390,7 +387,7 @@ class Election(ElectionBase[BlockingClientBase[Any]], _LeaseHolder):
             return function(leadership)
 
 
-class _AsyncLeaseHolder(LeaseHolderBase[AsyncClientBase[Any]]):
+class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
     """Holds places of a queue, in an ``async with`` block or by ``acquire`` and ``release``."""
 
     async def acquire(self, timeout: Seconds | None = None) -> Held | None:
@@ -472,7 +469,7 @@ class _AsyncLeaseHolder(LeaseHolderBase[AsyncClientBase[Any]]):
             await self.release(held)
 
 
-class AsyncLock(LockBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
+class AsyncLock(LockBase[AsyncCommands[Any]], _AsyncLeaseHolder):
     """A distributed lock with a name.
 
         async with AsyncLock(cache, "nightly") as held:
@@ -483,7 +480,7 @@ class AsyncLock(LockBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
     """
 
 
-class AsyncSemaphore(SemaphoreBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
+class AsyncSemaphore(SemaphoreBase[AsyncCommands[Any]], _AsyncLeaseHolder):
     """A distributed semaphore: at most ``places`` clients hold it at a time.
 
     It has the same guarantees as :class:`AsyncLock`, including the fence. All clients must use the
@@ -491,7 +488,7 @@ class AsyncSemaphore(SemaphoreBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
     """
 
 
-class AsyncElection(ElectionBase[AsyncClientBase[Any]], _AsyncLeaseHolder):
+class AsyncElection(ElectionBase[AsyncCommands[Any]], _AsyncLeaseHolder):
     """A leader election among the clients that use the same name.
 
         async with AsyncElection(cache, "cron", candidate=hostname) as leadership:

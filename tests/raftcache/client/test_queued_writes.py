@@ -111,7 +111,7 @@ def test_later_calls_see_the_write(client):
 def test_calls_between_two_batches_wait_for_the_second_write_of_their_key(client, node):
     def write_again(request, reply):
         if request["op"] == "batch" and request["ops"][0].get("value") == b"first":
-            client.inner._enqueue([{"op": "set", "key": b"k", "value": b"1"}])
+            client._root._enqueue([{"op": "set", "key": b"k", "value": b"1"}])
         return reply
 
     node.edit = write_again
@@ -319,7 +319,7 @@ def test_the_end_of_an_outage_is_noticed_without_a_write(client, gate, monkeypat
     monkeypatch.setattr(write_queue, "WRITES_MAX", 0)
     with gate.outage():
         client.set("a", "1", wait=False)
-    wait_until(lambda: not client.inner._write_queue._is_outage)
+    wait_until(lambda: not client._root._write_queue._is_outage)
     client.set("b", "1", wait=False)
     assert client.write_stats() == {"written": 1, "failed": 1}
 
@@ -337,7 +337,7 @@ def test_nobody_waits_for_room_if_no_node_accepts_a_connection(dead_endpoint, mo
 def replace_or_delete(client, key, value):
     """Queue a write as the backends for Django and Flask do."""
     write, repair = {"op": "set", "key": key, "value": value}, {"op": "delete", "key": key}
-    client._run(client._enqueue([write], [repair]))
+    client._run(client._root._enqueue([write], [repair]))
 
 
 def test_the_repair_of_a_dropped_write_follows_the_queued_writes_of_its_key(
@@ -470,7 +470,7 @@ def test_an_unanswered_write_can_not_arrive_after_a_later_delete(
 
     def hold(node, request):
         if any(op.get("key") == b"k" for op in request.get("ops", ())):
-            client.inner._write_queue._sender._sessions.current.ended = outlasts_session
+            client._root._write_queue._sender._sessions.current.ended = outlasts_session
             return held.append(request)
         return serve(node, request)
 
@@ -556,7 +556,7 @@ def test_the_end_of_the_interpreter_waits(node, name):
 REPAIRING_PROGRAM = """
 client = Client(sys.argv[1])
 for key in map(b"%d".__mod__, range(1_000)):
-    client._enqueue([{"op": "set", "key": key, "value": b"large"}], [{"op": "delete", "key": key}])
+    client._root._enqueue([{"op": "set", "key": key, "value": b"large"}], [{"op": "delete", "key": key}])
 """
 
 
