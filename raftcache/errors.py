@@ -30,6 +30,8 @@ Errors of requests are divided first by whether the operation may have taken eff
     │   ├── StaleSeq              the result of this write is no longer stored
     │   └── InternalError         a defect in the server
     ├── KeyFileError              a credential cannot be used
+    ├── NoLocalCluster            no local cluster runs (in ``raftcache.client``)
+    ├── LeaseLost                 a lock or a job is no longer held (in ``client.recipes``)
     ├── MalformedFrames           a socket received bytes that are not a valid message
     └── StorageError              a node's data directory cannot be used
         ├── CorruptRecord         a file is damaged; has ``path`` and ``offset``

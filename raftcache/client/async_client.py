@@ -12,7 +12,7 @@ from raftcache.operations import BACKGROUND_OPS
 
 from .async_watch import AsyncWatch
 from .client_base import ClientBase, Endpoints, Folder
-from .commands import AsyncCommands
+from .commands import AsyncCommands, Commands, as_coroutine
 from .connections.asyncio.batching import BatchQueue
 from .connections.asyncio.direct_calls import AsyncDirectCalls, Deliver
 from .connections.asyncio.session import AsyncSessionManager
@@ -21,6 +21,7 @@ from .connections.shared.session_manager import Cleanup
 from .fixture_client import local_client
 from .locks.locks import AsyncLock, OnRisk
 from .namespaces import NamespaceBase
+from .public_modules import set_public_module
 from .queues.queues import AsyncJob, AsyncWorkQueue
 from .requests import maps, wire_format
 from .requests.clock import now_ms
@@ -166,6 +167,8 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         Its methods take and return keys without the prefix. By default, it has the same codec.
         """
         return AsyncNamespace(self, prefix, codec)
+
+    count = as_coroutine(Commands[V].count)
 
     def lock(
         self,
@@ -405,3 +408,6 @@ class AsyncNamespace(NamespaceBase[V], AsyncClient[V]):
     async def __aenter__(self) -> Self:
         """Return the view."""
         return self
+
+
+set_public_module("raftcache.client", AsyncClient, AsyncNamespace, AsyncWatch)

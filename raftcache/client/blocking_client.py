@@ -5,8 +5,7 @@ import weakref
 from collections.abc import Awaitable, Coroutine, Iterator
 from functools import partial
 from pathlib import Path
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 
 from .client_base import ClientBase, Endpoints, Folder
 from .commands import Commands
@@ -24,6 +23,7 @@ from .requests.sessions import TTL_S, Session
 from .requests.specs import RequestSpec
 from .requests.steps import Changed, Steps, run_steps
 from .requests.value_codecs import AnyCodec, Codec, CodecName, Seconds, StrCodec, Text, V
+from .resources import Closeable
 from .watch import FROM_NOW, Cursor, Watch
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ T = TypeVar("T")
 _CLOSED = "this Client is closed"
 
 
-class Client(Commands[V], ClientBase[V]):
+class Client(Commands[V], ClientBase[V], Closeable):
     """A blocking client of a Raft Cache cluster.
 
     Args:
@@ -185,6 +185,10 @@ class Client(Commands[V], ClientBase[V]):
         """
         return Namespace(self, prefix, codec)
 
+    def count(self, prefix: Text = b"", *, timeout: Seconds | None = None) -> int:
+        """Return the number of keys with ``prefix``."""
+        return super().count(prefix, timeout=timeout)
+
     def lock(
         self,
         name: str,
@@ -271,19 +275,6 @@ class Client(Commands[V], ClientBase[V]):
         self._keepalive.close()
         self._drivers.close()
         self._dropped.detach()
-
-    def __enter__(self) -> Self:
-        """Return the client."""
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        """Close the client."""
-        self.close()
 
     def _perform(self, spec: RequestSpec[T], timeout: Seconds | None) -> T:
         """Send one request and return the result of its method."""

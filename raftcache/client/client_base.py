@@ -193,7 +193,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         return waiting
 
     def _set_later(self, fields: maps.Operation) -> Steps[int]:
-        yield from self._enqueue([dict(fields)])
+        yield from self._enqueue([fields])
         return 0
 
     def _flush(self, timeout: Seconds | None) -> Steps[None]:

@@ -803,7 +803,6 @@ class AsyncCommands(
 
     get_record = as_coroutine(Commands[V].get_record)
     range = as_coroutine(Commands[V].range)
-    count = as_coroutine(Commands[V].count)
     exists = as_coroutine(Commands[V].exists)
     ttl = as_coroutine(Commands[V].ttl)
     clear = as_coroutine(Commands[V].clear)

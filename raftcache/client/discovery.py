@@ -10,6 +10,7 @@ from raftcache.common.process.environment import read_variable
 from raftcache.common.system.cluster_support import ADVICE_FOR_WINDOWS, CAN_RUN_CLUSTER
 from raftcache.common.system.unix_sockets import HAS_UNIX_SOCKETS, accepts_connections
 from raftcache.common.system.working_folders import link_to_folder_of
+from raftcache.errors import RaftCacheError
 
 ENDPOINTS_VARIABLE: Final = "RAFTCACHE_ENDPOINTS"
 OWNER_CREDENTIAL: Final = Path("credentials") / "client-admin.json"
@@ -45,7 +46,7 @@ class _Cluster(msgspec.Struct):
         return tuple(node.client for node in self.nodes)
 
 
-class NoLocalCluster(LookupError):  # noqa: N818 - as the errors of the wire: the fact
+class NoLocalCluster(RaftCacheError, LookupError):  # noqa: N818 - as the errors of the wire: the fact
     """No running cluster was found here. The message says what is missing."""
 
 

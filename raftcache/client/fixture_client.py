@@ -132,7 +132,8 @@ def local_client(kind: type[C], folder: Folder, options: dict[str, Any]) -> C:
     """
     if folder is not None or not (fixture.is_loaded or _is_conftest_imported()):
         return kind(**local_arguments(folder, options))
-    client: Any = type(kind.__name__, (_FixtureClient, kind), {})(options)
+    attributes = {"__module__": kind.__module__}
+    client: Any = type(kind.__name__, (_FixtureClient, kind), attributes)(options)
     fixture.clients.add(client)
     made: C = client
     return made

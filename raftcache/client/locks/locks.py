@@ -17,6 +17,7 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from raftcache.client.block_end import Block, after_aexit, at_end, entered, noticed_end
 from raftcache.client.client_base import ClientBase, check_client
 from raftcache.client.commands import AsyncCommands, Commands
+from raftcache.client.public_modules import set_public_module
 from raftcache.client.requests.durations import parse_acquire_timeout, parse_lock_timeout
 from raftcache.client.requests.sessions import SessionListener, State
 from raftcache.client.requests.steps import Steps
@@ -24,7 +25,7 @@ from raftcache.client.requests.value_codecs import Seconds, Text
 from raftcache.client.resources import NotCopyable
 from raftcache.errors import RequestError, Timeout
 
-from .lease_queue import LAST_REPLY_S, Contenders, Held, Limits, Queue
+from .lease_queue import LAST_REPLY_S, Contenders, Held, LeaseLost, Limits, Queue
 
 C = TypeVar("C", bound=Commands[Any] | AsyncCommands[Any])
 T = TypeVar("T")
@@ -43,6 +44,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         check_client(client, name, other, is_async=is_async)
         self._client: C = client._root  # the queue has whole keys
         self._state: ClientBase[Any] = client._root
+        """The same client, with the type that declares its session and settings."""
         self._queue = queue = queue_in(namespace=client._prefix)
         self._timeout = parse_lock_timeout(timeout)
         self._on_risk = on_risk
@@ -194,12 +196,12 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
                 on_risk(held)
 
         held.listener = SessionListener(listener, held.bound)
-        self._client.add_listener(held.listener)
+        self._state.add_listener(held.listener)
 
     def _stop_listening(self, held: Held) -> None:
         listener, held.listener = held.listener, None
         if listener is not None:
-            self._client.remove_listener(listener)
+            self._state.remove_listener(listener)
 
 
 class LockBase(LeaseHolderBase[C]):
@@ -513,3 +515,7 @@ def _current_task() -> object:
     import asyncio  # noqa: PLC0415 - slow to import, and blocking clients do not need it
 
     return asyncio.current_task()
+
+
+set_public_module("raftcache.client.recipes", Lock, Semaphore, Election, Held, Contenders)
+set_public_module("raftcache.client.recipes", AsyncLock, AsyncSemaphore, AsyncElection, LeaseLost)

@@ -4,7 +4,7 @@ import pickle
 
 import pytest
 
-from raftcache.client import AsyncClient, Client, Get, State
+from raftcache.client import Client, Get, State
 from tests.support.clients import connected
 
 ARGUMENTS = {
@@ -33,7 +33,7 @@ def test_every_method_of_a_client_works_in_a_nested_namespace(root):
     for name in sorted(methods):
         getattr(view, name)(*ARGUMENTS.get(name, ()))
 
-    assert list(root.keys()) == [b"a/b/k"]
+    assert root.collect(root.keys()) == [b"a/b/k"]
 
 
 def test_session_listeners_and_queued_writes_belong_to_the_client(root):
@@ -49,14 +49,13 @@ def test_session_listeners_and_queued_writes_belong_to_the_client(root):
     root.remove_listener(repr)
 
 
-@pytest.mark.parametrize("base", [Client, AsyncClient])
-def test_namespace_is_a_client_that_borrows_no_attribute(base, dead_endpoint):
-    client = base(dead_endpoint)
+def test_namespace_is_a_client_that_borrows_no_attribute(root, node):
+    client = root.inner
     view = client.namespace("a/")
 
-    assert isinstance(view, base)
+    assert isinstance(view, type(client))
     assert [name for name in vars(client).keys() - vars(view) if hasattr(view, name)] == []
-    with pytest.raises(TypeError, match=dead_endpoint):
+    with pytest.raises(TypeError, match=node.endpoint):
         pickle.dumps(view)
 
 

@@ -1,15 +1,22 @@
 """What type checkers and error messages tell a user about the public classes."""
 
+import importlib
+import inspect
 import os
+import pkgutil
 import shutil
 import subprocess
 import sys
 from pathlib import Path
+from typing import get_type_hints
 
 import pytest
 
 from raftcache import client, errors
 from raftcache.client import recipes
+from raftcache.client.recipes.call_names import value_form
+from tests.released.pickles import public_objects
+from tests.released.python_names import MODULES
 from tests.support.paths import ROOT
 from tests.support.programs import program
 
@@ -45,3 +52,35 @@ def test_package_exports_every_error():
     }
     assert names | {"RaftCacheError"} <= set(client.__all__)
     assert all(hasattr(client, name) for name in client.__all__)
+
+
+def test_every_error_that_the_client_defines_is_a_raft_cache_error():
+    modules = pkgutil.walk_packages(client.__path__, "raftcache.client.")
+    defined = {
+        kind
+        for module in [errors, *(importlib.import_module(found.name) for found in modules)]
+        for _, kind in inspect.getmembers(module, inspect.isclass)
+        if issubclass(kind, BaseException)
+        and kind.__module__.startswith(("raftcache.client", "raftcache.errors"))
+    }
+
+    assert {client.NoLocalCluster, recipes.LeaseLost} < defined
+    assert [kind for kind in defined if not issubclass(kind, errors.RaftCacheError)] == []
+
+
+def test_every_public_class_shows_a_public_module_that_exports_it():
+    for kind in filter(inspect.isclass, public_objects().values()):
+        assert kind.__module__ in MODULES, kind
+        assert getattr(sys.modules[kind.__module__], kind.__name__) is kind
+        get_type_hints(kind)  # It looks quoted annotations up in that module.
+
+
+def test_a_lock_shows_its_public_module_before_that_module_is_imported():
+    lock = "raftcache.Client('127.0.0.1:1').lock('nightly')"
+    check(
+        sys.executable, "-c", f"import raftcache; assert {lock}.__module__ == {recipes.__name__!r}"
+    )
+
+
+def test_cached_calls_keep_the_keys_that_released_clients_invalidate():
+    assert value_form(client.Fence) == "raftcache.client.requests.records.Fence"

@@ -556,7 +556,7 @@ def test_the_end_of_the_interpreter_waits(node, name):
 REPAIRING_PROGRAM = """
 client = Client(sys.argv[1])
 for key in map(b"%d".__mod__, range(1_000)):
-    client._root._enqueue([{"op": "set", "key": key, "value": b"large"}], [{"op": "delete", "key": key}])
+    client._enqueue([{"op": "set", "key": key, "value": b"large"}], [{"op": "delete", "key": key}])
 """
 
 

@@ -23,7 +23,7 @@ from raftcache.client.connections.shared.zmq_context import ZmqContext
 from raftcache.client.requests import maps, routing, specs, wire_format
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.members import MEMBERS_ID
-from raftcache.errors import OutcomeUnknown
+from raftcache.errors import OutcomeUnknown, RaftCacheError
 
 CHECK_MS = 200
 """How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""
@@ -34,7 +34,7 @@ _STATUS_ID = 0
 CLOSED_IN_FLIGHT = "the client was closed before an answer came"
 
 
-class Interrupted(Exception):  # noqa: N818 - an event, and nobody's error
+class Interrupted(RaftCacheError):  # noqa: N818 - an event, and nobody's error
     """The call was cancelled, or the client was closed."""
 
 
