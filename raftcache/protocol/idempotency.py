@@ -95,11 +95,11 @@ def digest_of(mutation: Unnumbered) -> int:
     return command_digest(mutation)
 
 
-def _without_added_fields(command: Any) -> Any:
+def _without_added_fields(command: Unnumbered) -> Unnumbered:
     kind = type(command)
     if kind in _ADDED_BY_NODE:
         return replace(command, **_ADDED_BY_NODE[kind])
-    if kind is Fenced:
+    if type(command) is Fenced:
         return replace(command, op=_without_added_fields(command.op))
     if kind not in _WHOLES:
         return command

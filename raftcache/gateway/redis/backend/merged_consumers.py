@@ -108,7 +108,7 @@ def _split(actions: list[Any], result: Result) -> Iterator[Result]:
     return split(actions, result)
 
 
-def _acknowledgements(actions: list[Any], result: Result) -> Iterator[Result]:
+def _acknowledgements(actions: list[Acknowledge], result: Result) -> Iterator[Result]:
     missing = set(result["numbers"])
     end = 0
     for action in actions:
