@@ -249,6 +249,11 @@ class Nodes:
         reply = self.ask(name, "status", wait_ms=timeout_ms)
         return reply if reply and reply["ok"] else None
 
+    def count_refusals(self, name: str = "n1") -> int:
+        """Return how many requests a node has refused for lack of memory."""
+        requests = self.done(name, "status")["metrics"]["requests"]
+        return sum(count for _, code, count in requests if code == "over_quota")
+
     def done(self, name: str, op: str, **fields: Any) -> Reply:
         """Send a request that must succeed. After an election, repeat it if that is harmless."""
 

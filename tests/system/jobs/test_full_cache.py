@@ -1,7 +1,12 @@
 """Real job systems whose sender fills the memory, with the worker at another gateway."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 import redis
+from huey import RedisHuey
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway
@@ -29,11 +34,6 @@ def send_until(jobs: JobSystem, condition, what: str) -> None:
         return condition()
 
     wait_until(send_more, what, 2 * BOUND_S, pause_s=0.05)
-
-
-def refusals(nodes: Nodes) -> int:
-    requests = nodes.done("n1", "status")["metrics"]["requests"]
-    return sum(count for _, code, count in requests if code == "over_quota")
 
 
 @pytest.fixture(params=SYSTEMS)
@@ -108,8 +108,8 @@ def fill_reserve(nodes: Nodes, worker: redis.Redis, free_bytes: int) -> None:
 
 
 def free_memory_after_retries(nodes: Nodes, client: redis.Redis) -> None:
-    before = refusals(nodes)
-    wait_until(lambda: refusals(nodes) > before + 10, "the worker has retried")
+    before = nodes.count_refusals()
+    wait_until(lambda: nodes.count_refusals() > before + 10, "the worker has retried")
     # The waiting worker must not block other scripts.
     client.eval("return redis.call('DEL', KEYS[1])", 1, "first")
 
@@ -169,3 +169,63 @@ def test_a_delayed_job_is_retried_although_producers_are_refused(
         other_worker.zadd("retry", dict.fromkeys(other_worker.zrange("retry", 0, 0), 0), xx=True)
 
     assert_each_job_runs_once(jobs)
+
+
+@pytest.mark.parametrize("jobs", ["bullmq"], indirect=True)
+def test_bullmq_finishes_a_job_on_a_new_connection(
+    nodes, url, other_worker, jobs, monkeypatch, tmp_path
+):
+    monkeypatch.setenv("PAUSABLE", "1")
+    (tmp_path / "paused").touch()
+    send_backlog(jobs, url, 1)
+    jobs.start(WORKERS[0], url)
+    wait_until(jobs.runs, "the job has begun")
+    fill_reserve(nodes, other_worker, free_bytes=RESERVE_BYTES // 8)
+
+    assert other_worker.client_kill_filter(_type="normal", skipme=True)
+    (tmp_path / "paused").unlink()
+
+    wait_until(lambda: other_worker.exists("bull:jobs:completed"), "the job is completed")
+    assert_each_job_runs_once(jobs)
+
+
+def test_huey_repeats_a_waiting_write_after_its_socket_timeout(nodes, url, other_worker):
+    with (
+        redis.from_url(url, socket_timeout=0.5, retry=Retry(NoBackoff(), 100)) as client,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        huey = RedisHuey(connection_pool=client.connection_pool, blocking=False)
+        task = huey.task()(len)
+        fill_reserve(nodes, other_worker, free_bytes=-10_000)
+        huey.dequeue()
+
+        before = nodes.count_refusals()
+        sent = pool.submit(task, "the next task of a pipeline")
+        wait_until(lambda: nodes.count_refusals() > before + 10 or sent.done(), "it has timed out")
+        other_worker.delete("first")
+
+        sent.result(BOUND_S)
+        assert huey.pending_count()
+
+
+def test_a_huey_worker_that_postpones_a_backlog_leaves_room_for_a_due_task(nodes, url):
+    def postpone_backlog():
+        while message := huey.dequeue():
+            huey.execute(message)
+
+    with redis.from_url(url, socket_timeout=BOUND_S) as client, ThreadPoolExecutor(1) as pool:
+        huey = RedisHuey(connection_pool=client.connection_pool, blocking=False)
+        task = huey.task()(len)
+        huey.add_schedule(task.s(bytes(JOB_BYTES)))
+        [due] = huey.read_schedule()
+        for _ in range(200):
+            task(bytes(5_000), delay=3_600)
+        pool.submit(postpone_backlog)
+        try:
+            wait_until(lambda: nodes.count_refusals() > 3, "the worker waits")
+
+            huey.enqueue(due)
+
+            assert due in huey.pending()
+        finally:
+            client.flushdb()

@@ -1,19 +1,26 @@
 """A full job database refuses the writes of producers, but accepts the writes of workers."""
 
+import asyncio
 import itertools
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing
+from datetime import timedelta
 from functools import partial
 from uuid import uuid4
 
 import dramatiq
 import pytest
 import redis
-from dramatiq.brokers.redis import RedisBroker
+import rq
+from celery import Celery
+from dramatiq.brokers.redis import MAINTENANCE_SCALE, RedisBroker
+from dramatiq.results.backends import RedisBackend
 from huey import PriorityRedisHuey, RedisHuey
+from taskiq_redis import RedisStreamBroker
 
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
 
@@ -211,3 +218,113 @@ def test_concurrent_producers_stay_within_the_limit(connect):
     with connect() as client:
         used = client.memory_usage("queue") + client.memory_usage("schedule")
     assert MIB - 2 * len(JOB) < used <= MIB
+
+
+@pytest.mark.parametrize("is_blocking", [True, False], ids=["blocking", "polling"])
+def test_a_huey_task_may_enqueue_on_the_connection_of_an_idle_worker(connect, is_blocking):
+    with connect() as client:
+        huey = RedisHuey(connection_pool=client.connection_pool, blocking=is_blocking)
+        huey.storage.read_timeout = 0.01
+        task = huey.task()(len)
+        assert huey.dequeue() is None
+        fill(connect, PRODUCERS["list"])
+
+        huey.execute(task.s(JOB).then(task, 2 * JOB))
+
+        assert huey.pending_count() == 1
+
+
+def test_a_taskiq_task_is_retried_on_the_connection_that_has_acknowledged_it(gateway, connect):
+    async def retry():
+        broker = RedisStreamBroker(f"{gateway.redis_url}/15?socket_timeout={BOUND_S}")
+        task = broker.register_task(fail)
+        await broker.startup()
+        await task.kiq(JOB)
+        async with aclosing(broker.connection_pool), aclosing(broker.listen()) as messages:
+            message = await anext(messages)
+            fill(connect, PRODUCERS["stream"])
+            await broker.connection_pool.disconnect()
+            await message.ack()
+            await task.kiq(2 * JOB)
+
+    asyncio.run(retry())
+
+    with connect() as client:
+        assert client.xlen("taskiq") == 2
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_rq_may_enqueue_the_jobs_that_it_has_removed_from_a_registry(connect, count):
+    with connect() as client:
+        queue = rq.Queue(connection=client)
+        jobs = [queue.enqueue_in(timedelta(hours=1), len, "") for _ in range(count)]
+        fill(connect, PRODUCERS["sorted set"])
+
+        for job in jobs:
+            queue.scheduled_job_registry.remove(job)
+        for job in jobs:
+            queue.enqueue_job(job)
+
+        assert queue.count == count
+
+
+@pytest.fixture
+def other_url(nodes):
+    """The job database at a gateway that has served no worker and knows no library."""
+    with RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as other:
+        yield f"{other.redis_url}/15"
+
+
+def test_dramatiq_stores_a_result_through_another_gateway(connect, other_url):
+    message = dramatiq.Message("default", "task", (), {}, {})
+    with connect() as client, redis.from_url(other_url, socket_timeout=BOUND_S) as of_results:
+        RedisBroker(client=client).enqueue(message)
+        fill(connect, PRODUCERS["list"])
+        results = RedisBackend(client=of_results)
+
+        results.store_result(message, 2 * JOB, ttl=600_000)
+
+        assert results.get_result(message) == 2 * JOB
+
+
+@pytest.mark.parametrize("remedy", [("LPOP", "empty"), ("DEL", "queue")], ids=["worker", "memory"])
+def test_the_next_task_of_a_celery_chain_waits_at_another_gateway(
+    nodes, connect, other_url, remedy
+):
+    fill(connect, PRODUCERS["list"])
+    with (
+        Celery(broker=other_url, set_as_current=False) as app,
+        app.connection_for_write() as connection,
+        redis.from_url(other_url, socket_timeout=BOUND_S) as client,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        before = nodes.count_refusals()
+        sent = pool.submit(app.send_task, "next", [JOB], parent_id="1", connection=connection)
+        wait_until(lambda: nodes.count_refusals() > before + 3 or sent.done(), "it is retried")
+
+        client.execute_command(*remedy)
+
+        try:
+            sent.result(BOUND_S)
+        finally:
+            client.delete("queue")  # Otherwise a failed test would wait for the thread forever.
+        assert client.llen("celery") == 1
+
+
+def test_a_dramatiq_worker_may_enqueue_in_a_script_that_maintenance_makes_large(connect):
+    message = dramatiq.Message("default", "task", (2 * JOB,), {}, {})
+    abandoned = range(1_500)
+    with connect() as client:
+        worker = RedisBroker(client=client, maintenance_chance=0)
+        worker.enqueue(message)
+        assert worker.do_fetch("default", 1)
+        client.zadd("dramatiq:__heartbeats__", {"dead": 1})
+        client.sadd("dramatiq:__acks__.dead.default", *abandoned)
+        client.hset("dramatiq:default.msgs", mapping=dict.fromkeys(abandoned, ""))
+        fill(connect, PRODUCERS["list"])
+        client.connection_pool.disconnect()
+        worker.maintenance_chance = MAINTENANCE_SCALE
+
+        worker.enqueue(message)
+
+        assert client.llen("dramatiq:default") == len(abandoned) + 1
