@@ -29,8 +29,8 @@ _T = TypeVar("_T")
 class Quorum:
     """Tracks whether the gateway can reach a majority of the nodes.
 
-    ``probe`` tests that with a linearizable read. ``start`` runs a coroutine as a background task.
-    ``await_memory`` pauses a write that waits for memory, and returns whether to retry it.
+    ``probe`` sends a linearizable read. ``start`` runs a coroutine as a background task.
+    ``await_memory`` pauses a write that waits for memory, and returns whether to retry the write.
     """
 
     def __init__(

@@ -27,7 +27,7 @@ class Source(NamedTuple):
 
     @property
     def size(self) -> int:
-        """The bytes of its names."""
+        """The total length of the key and the group name."""
         return len(self.key) + len(self.group)
 
 
@@ -48,7 +48,7 @@ class ConnectedWorkers:
             self._add_source(caller, source)
 
     def note_operation(self, caller: Caller, operation: Operation) -> None:
-        """Record that a client asks for a job, if this operation does that."""
+        """Record that a client asks for a job, if the operation is a pop or a delivery."""
         if type(operation.get("action")) in TAKING_ACTIONS:
             self.note(caller, _source_of(operation))
 
@@ -72,7 +72,7 @@ class ConnectedWorkers:
                     self.note(caller, taken[name])
 
     def count(self) -> list[ConnectedCount] | None:
-        """Forget closed connections and count the others. Return None if some were not recorded."""
+        """Forget closed connections and count the workers. Return None if the count is partial."""
         self._callers = {
             source: connected
             for source, callers in self._callers.items()

@@ -5,8 +5,8 @@ can't tell the two apart, for two reasons. A request merges the commands of many
 scheduler that has just removed a due job pushes it with the same command as a producer.
 
 Once the nodes have refused a write, the gateway therefore labels each write to a job database with
-its kind. A merged request may not use the reserve. If it is refused, it is split and retried, as
-after any refusal. A worker's write is never refused: when the reserve is used up, the write waits.
+its kind. A merged request may not use the reserve. A refused request is split and retried.
+A worker's write is never refused: when the reserve is used up, the write waits.
 """
 
 from collections.abc import Callable, Iterable
@@ -87,9 +87,9 @@ class JobWrites:
         return note_and_deliver
 
     def note_workers(self, callers: Callers, operations: list[Operation]) -> None:
-        """Record what the operations show about their callers.
+        """Recognize callers that take or remove jobs, or write keys that only workers use.
 
-        This runs for every write, so it examines only the few operations that can show anything.
+        Every write passes through this method, so fast filters dismiss most operations.
         """
         if not callers:
             return
@@ -198,7 +198,7 @@ class JobWrites:
             caller.worker.on_accepted()
 
     def _learn_from_key(self, operation: Operation, key_type: str) -> None:
-        """Record the library that a write identifies, and the ID of a job that it takes."""
+        """Record the library that a write identifies, and the ID of a taken job."""
         key = operation["key"]
         if self._libraries.may_learn_from(key, key_type):
             self._libraries.learn(key, self._write_of(operation, key_type).key)
@@ -260,7 +260,7 @@ def _is_of_worker(worker: WorkerState, writes: list[_Write]) -> bool:
 
 
 def _may_be_follow_up(writes: list[_Write]) -> bool:
-    """Return whether a payload claims that a running job sends it.
+    """Return whether a payload names a running job as its sender.
 
     The worker may have taken that job at another gateway, so an error could lose a job.
     """
