@@ -1,4 +1,4 @@
-"""Writes files atomically: small ones also on a full disk, and private ones with users' data."""
+"""Writes files atomically: small files also on a full disk, and private files with users' data."""
 
 import errno
 import os
@@ -35,7 +35,7 @@ def format_json(value: Any) -> bytes:
 def replace_file(path: Path, data: bytes, *, private: bool = False) -> None:
     """Replace the content of a file durably; after a crash it is either the old or the new one.
 
-    A full disk has no space for a second file, so there the old one is overwritten. With
+    A full disk has no space for a second file, so there the old file is overwritten. With
     ``private``, only the owner can read the file.
 
     Raises:

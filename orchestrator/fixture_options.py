@@ -1,6 +1,6 @@
 """The options, settings and marker of the pytest plugin.
 
-They are registered even where no cluster can be started, because pytest refuses unknown ones.
+They are registered even where no cluster can be started, because pytest refuses unknown options.
 """
 
 import pytest
@@ -16,12 +16,12 @@ def add_options(parser: "pytest.Parser") -> None:
     parser.getgroup("raftcache").addoption(
         "--raftcache-keep",
         action="store_true",
-        help="leave the folders of all clusters (logs, data) where they are, and tell where",
+        help="keep the folders of all clusters (logs, data), and print their paths",
     )
     parser.addini("raft_cluster_nodes", "how many nodes a cluster has by default", default="3")
     parser.addini(
         "raft_cluster_durability",
-        "os, memory or fsync: what a cluster has by default",
+        "os, memory or fsync: the default durability of a cluster",
         default="os",
     )
 

@@ -36,7 +36,7 @@ def parse_duration_ms(text: str) -> int:
         raise ValueError(f"{text} of what? Write {text}ms or {text}s")
     if unit not in _DURATIONS_MS:
         raise ValueError(
-            f"'{unit}' is no unit of time; {_guess(unit, _MEANT_DURATIONS)}use ms, s, m or h"
+            f"'{unit}' is not a unit of time; {_guess(unit, _MEANT_DURATIONS)}use ms, s, m or h"
         )
     milliseconds, rest = _multiply(number, _DURATIONS_MS[unit])
     if rest:
@@ -55,7 +55,8 @@ def parse_size_bytes(text: str) -> int:
         raise ValueError(f"{text} of what? Write {text}B, {text}KiB or {text}MiB")
     if unit not in _SIZES:
         raise ValueError(
-            f"'{unit}' is no unit of size; {_guess(unit, _MEANT_SIZES)}use B, KiB, MiB, GiB or TiB"
+            f"'{unit}' is not a unit of size; {_guess(unit, _MEANT_SIZES)}use B, KiB, MiB, GiB or"
+            " TiB"
         )
     size, rest = _multiply(number, _SIZES[unit])
     if rest:

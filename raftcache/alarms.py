@@ -131,7 +131,7 @@ def lost_entries(follower: str) -> str:
     """Return the alarm for a follower that has lost entries."""
     return _alarm(
         Alarm.LOST_ENTRIES,
-        f"{follower} lacks entries that it had confirmed: its directory is an old one, or a copy "
+        f"{follower} lacks entries that it had confirmed: its directory is outdated, or a copy "
         "of it is in use elsewhere. Stop the node, delete its directory, and start it again",
     )
 
@@ -155,7 +155,7 @@ def node_diverged(name: str, index: int) -> str:
     """Return the alarm for a node whose state differs from that of the majority."""
     return _alarm(
         Alarm.DIVERGED,
-        f"{name} has another state than most after entry {index}: "
+        f"{name} has a different state than most nodes after entry {index}: "
         f"replace it with an empty directory, or with `{PROGRAM} replace {name}`",
     )
 
@@ -226,5 +226,6 @@ def trusted_keys_differ(others: Sequence[str]) -> str:
     """Return the alarm for a node that trusts other credentials than these nodes."""
     return _alarm(
         Alarm.TRUSTED_KEYS_DIFFER,
-        f"they are not those of {', '.join(others)}. Copy the newest trusted.json to all nodes",
+        f"the credentials differ from the credentials of {', '.join(others)}. Copy the newest"
+        " trusted.json to all nodes",
     )

@@ -126,7 +126,7 @@ class Conflict(DefiniteError):
 
     @property
     def value(self) -> bytes | None:
-        """The current value of the key as stored bytes. None: it does not exist."""
+        """The current value of the key as stored bytes. None: the key does not exist."""
         value = self.extra.get("value")
         assert value is None or isinstance(value, bytes)
         return value
@@ -154,7 +154,7 @@ class OutOfRange(DefiniteError):
 
 
 class WindowFull(DefiniteError):
-    """``seq`` is too far above ``ack``."""
+    """The session has too many unacknowledged writes: ``seq`` is too far above ``ack``."""
 
     code = "window_full"
 
@@ -166,7 +166,7 @@ class ResultsFull(DefiniteError):
 
 
 class Compacted(DefiniteError):
-    """The revision is no longer in the history; ``extra['oldest']`` is the oldest one that is."""
+    """The revision is no longer in the history, which begins at ``extra['oldest']``."""
 
     code = "compacted"
 
@@ -278,7 +278,7 @@ class CorruptRecord(StorageError):
         self.offset = offset
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Pickle it with the arguments that have no default."""
+        """Pickle the error with the arguments that have no default."""
         return partial(type(self), path=self.path, offset=self.offset), self.args
 
 

@@ -23,7 +23,7 @@ class Address(NamedTuple):
     port: int
 
     def __str__(self) -> str:
-        """Return it as users write it."""
+        """Return the address as users write it."""
         return f"{self._bracketed}:{self.port}"
 
     @property
@@ -43,7 +43,7 @@ class Address(NamedTuple):
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether it stands for all addresses of a host."""
+        """Whether the address stands for all addresses of a host."""
         return self.host in {"0.0.0.0", "::", "*"}  # noqa: S104 - to compare
 
     @property
@@ -63,11 +63,11 @@ def parse_address(text: str, default_port: int = PORT) -> Address:
         raise ValueError(f"'{text[:60]}': write an IPv6 address in brackets, as in [::1]:{PORT}")
     if plain.startswith(("http://", "https://", "redis://", "rediss://")):
         raise ValueError(
-            f"'{text[:60]}' is no address of a node, but of a gateway; use a node's host and its "
+            f"'{text[:60]}' is the address of a gateway, not of a node; use a node's host and its "
             f"port for clients, as in n1:{PORT}"
         )
     if match is None:
-        raise ValueError(f"'{text[:60]}' is no address; use a host and a port, as in n1:{PORT}")
+        raise ValueError(f"'{text[:60]}' is not an address; use a host and a port, as in n1:{PORT}")
     host, port = match[1].strip("[]"), int(match[2] or default_port)
     if match[2] and not 1 <= port <= PORT_MAX:
         raise ValueError(
@@ -77,9 +77,9 @@ def parse_address(text: str, default_port: int = PORT) -> Address:
     if host == "*" or is_ip_address(host):
         return Address(host, port)
     if re.fullmatch(r"[0-9.]+", host):
-        raise ValueError(f"'{host[:60]}' is no IP address")
+        raise ValueError(f"'{host[:60]}' is not an IP address")
     if _HOST.fullmatch(host) is None:
-        raise ValueError(f"'{host[:60]}' is no name of a host")
+        raise ValueError(f"'{host[:60]}' is not a host name")
     return Address(host, port)
 
 
@@ -87,7 +87,7 @@ def parse_listen_address(text: str) -> Address:
     """Parse an address of this host.
 
     Raises:
-        ValueError: it is a name, or no address at all.
+        ValueError: the text is a name, or no address at all.
     """
     host, port = parse_address(text)
     if host == "localhost":

@@ -38,9 +38,9 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     role: str
     """``voter`` or ``learner``."""
     joins: bool = False
-    """Whether it will become a voter once it has caught up."""
+    """Whether the node will become a voter once it has caught up."""
     leaves: bool = False
-    """Whether it will be removed at the end of a planned change."""
+    """Whether the node will be removed at the end of a planned change."""
     joined: bool = True
     """Whether a process has joined as this member."""
     caught_up: bool | None = None
@@ -49,7 +49,7 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def stays_voter(self) -> bool:
-        """Whether it is a voter and will stay one."""
+        """Whether the node is a voter and will remain a voter."""
         return self.role == "voter" and not self.leaves
 
 

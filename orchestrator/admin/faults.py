@@ -52,9 +52,9 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True):
     rule: FaultRule = CUT
     """What happens to the messages. The rule names no peer."""
     id: str = ""
-    """By this, whoever has injected the fault ends it. Empty: it lasts until it is healed."""
+    """The ID with which the injector of the fault ends it. Empty: it lasts until it is healed."""
     is_step: bool = False
-    """Whether a scenario has injected it."""
+    """Whether a scenario has injected the fault."""
 
     @property
     def present_pairs(self) -> frozenset[Pair]:
@@ -74,7 +74,7 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True):
         return {target if source == CLIENTS else source for source, target in self.present_pairs}
 
     def replaced_by(self, later: Self) -> Self:
-        """Return what is left of this fault while a later one is in force."""
+        """Return what is left of this fault while a later fault is in force."""
         if self.is_step or later.is_step:
             return self
         if later.action == "partition" and self.rule.is_cut:
@@ -115,7 +115,7 @@ class ProcessFault(msgspec.Struct, frozen=True):
     """``killed``, ``stopped`` or ``paused``."""
     names: tuple[str, ...]
     id: str = ""
-    """By this, whoever has injected the fault ends it. Empty: it lasts until it is repaired."""
+    """The ID with which the injector of the fault ends it. Empty: it lasts until it is repaired."""
 
 
 class FaultList(msgspec.Struct, frozen=True, kw_only=True):
@@ -227,7 +227,7 @@ def _rules_of_pair(faults: Sequence[LinkFault]) -> list[FaultRule]:
 
 
 def _rules_for_kind(faults: Sequence[LinkFault], kind: str | None) -> tuple[FaultRule, ...]:
-    """Return the rules for a kind of message: those of the last command and all steps."""
+    """Return the rules for a kind of message, from the last command and all steps."""
     matching = [fault for fault in faults if not fault.rule.types or kind in fault.rule.types]
     commands = [fault.rule for fault in matching if not fault.is_step]
     return (*commands[-1:], *(fault.rule for fault in matching if fault.is_step))

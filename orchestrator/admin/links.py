@@ -2,7 +2,8 @@
 
 A pair (sender, receiver) is one direction of a link. Both ends of a cut pair have a rule, so that
 no message passes while a partition changes. Other faults have a rule at the sender only, because
-they would happen twice otherwise. Clients have no rules, so the receiver has those of requests.
+they would happen twice otherwise. Clients have no rules, so the receiver has the rules for
+requests.
 """
 
 import random
@@ -65,7 +66,7 @@ def links_from_rules(rules: Mapping[str, Sequence[FaultRule]]) -> LinkState:
 
 
 def parse_rules(fields: object) -> list[FaultRule]:
-    """Decode the rules in a node's reply; skip those of an unknown, newer kind."""
+    """Decode the rules in a node's reply; skip rules of an unknown, newer kind."""
     found = []
     for entry in fields if isinstance(fields, list) else []:
         with suppress(msgspec.ValidationError):

@@ -39,7 +39,7 @@ class Candidates(msgspec.Struct, frozen=True):
     """Nodes with a process, including paused ones."""
     paused: list[str]
     leader: str | None
-    """None: there is no leader, or it is unknown."""
+    """None: there is no leader, or the leader is unknown."""
     old_leader: str | None
     learners: frozenset[str] = frozenset()
     """Nodes without a vote."""
@@ -131,7 +131,7 @@ def _resolve_one(text: str, candidates: Candidates, rng: random.Random) -> list[
 def _leading(text: str, candidates: Candidates) -> str:
     name = candidates.leader if text == "leader" else candidates.old_leader
     if name is None:
-        raise UsageError("no leader before the present one is known")
+        raise UsageError("no previous leader is known")
     return name
 
 

@@ -98,7 +98,8 @@ class Sender:
         """Send a request until a node completes it, and return the reply.
 
         Raises:
-            RequestError: it failed. The attribute ``node`` is None if no node has said why.
+            RequestError: the request failed. The attribute ``node`` is None if no node has said
+                why.
         """
         wait_ms = spec.fields.get("wait_ms", 0)
         call = _RestrictedCall(

@@ -1,4 +1,4 @@
-"""Writes all output to pipes and terminals that are non-blocking, or says that it can't.
+"""Writes all output to pipes and terminals that are non-blocking, or reports the failure.
 
 The program that started us may have made the shared pipe or terminal non-blocking, as Node.js does.
 Python would lose what can't be written at once.

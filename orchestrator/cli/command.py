@@ -24,10 +24,10 @@ class CommandCall:
 
     @cached_property
     def remote(self) -> "RemoteAccess | None":
-        """The cluster at the given endpoints; None if the command is for one of this host.
+        """The cluster at the given endpoints; None if the command is for a cluster on this host.
 
         RAFTCACHE_ENDPOINTS counts only where there is no cluster.yaml, because `run`, `lock` and
-        `env` set it for clusters that have one.
+        `env` set it for clusters that have the file.
         """
         from .target import find_remote
 

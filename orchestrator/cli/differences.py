@@ -1,4 +1,4 @@
-"""Says where the builds and the settings in force are not the wanted ones."""
+"""Says where the builds and the settings in force differ from the configured state."""
 
 from collections.abc import Iterable
 

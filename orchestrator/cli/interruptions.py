@@ -35,7 +35,7 @@ def _up(call: CommandCall) -> Advice | None:
         return None
     if call.options.wipe:
         return Advice("the old data may be partly deleted, and the new nodes not ready", _REPEAT)
-    return Advice("not all nodes may be running yet", f"{PROGRAM} up   starts the others")
+    return Advice("not all nodes may be running yet", f"{PROGRAM} up   starts the other nodes")
 
 
 def _down(call: CommandCall) -> Advice:
@@ -94,7 +94,9 @@ def _delete(call: CommandCall) -> Advice:
 ADVICE: dict[str, Advice | Callable[[CommandCall], Advice | None]] = {
     "up": _up,
     "down": _down,
-    "start": Advice("not all nodes may be running yet", f"{PROGRAM} start   starts the others"),
+    "start": Advice(
+        "not all nodes may be running yet", f"{PROGRAM} start   starts the other nodes"
+    ),
     "restart": _restart,
     "kill": _fault("start"),
     "stop": _fault("start"),
@@ -113,7 +115,9 @@ ADVICE: dict[str, Advice | Callable[[CommandCall], Advice | None]] = {
     "delete": _delete,
     "queue": _queue,
     "init": Advice("cluster.yaml may not be written", f"{PROGRAM} check   checks it"),
-    "render": Advice("not all files may be written", "the same command with --force writes all"),
+    "render": Advice(
+        "not all files may be written", "the same command with --force writes all files"
+    ),
     **{f"credentials {action}": _CREDENTIALS for action in ("create", "add", "replace", "revoke")},
 }
 """The advice for each command. Unlisted commands change nothing, or clean up after themselves."""

@@ -48,8 +48,8 @@ def open_output(name: str, console: Console, *, force: bool) -> Iterator[IO[byte
     """Open a file for writing. A regular file is private, and gets its name when it is complete.
 
     Raises:
-        UsageError: it exists and ``force`` is not set, or its folder does not exist.
-        CheckFailed: it can't be written.
+        UsageError: the file exists and ``force`` is not set, or its folder does not exist.
+        CheckFailed: the file can't be written.
     """
     if is_standard_output(name):
         yield standard_output(console)
@@ -75,11 +75,11 @@ def open_input(name: str, notes: ProgressNotes) -> Iterator[IO[bytes]]:
     """Open a file so that it can be read several times. A pipe is copied to a temporary file.
 
     Raises:
-        UsageError: it can't be read.
+        UsageError: the file can't be read.
         CheckFailed: the copy can't be written.
     """
     if name == "-" and ("stdin" in closed_streams or sys.stdin.isatty()):
-        raise UsageError("name a FILE, or send one to standard input")
+        raise UsageError("name a FILE, or send the data to standard input")
     with ExitStack() as stack:
         try:
             file = sys.stdin.buffer if name == "-" else stack.enter_context(Path(name).open("rb"))

@@ -56,7 +56,7 @@ def require_remote_command(options: argparse.Namespace, verb: str) -> None:
     """Check that a command can be used with ``--endpoints``.
 
     Raises:
-        UsageError: it can't, or another option names a cluster of this host.
+        UsageError: the command is local only, or another option names a cluster of this host.
     """
     if options.endpoints is None:
         return
@@ -125,5 +125,5 @@ def _warn_of_others(paths: Paths, named: str, console: Console) -> None:
     if is_other:
         console.note(
             f"this is the cluster of {paths.file or paths.state}, not that of "
-            f'{ENDPOINTS_VARIABLE}; for that one, use {FLAG} "${ENDPOINTS_VARIABLE}"'
+            f'{ENDPOINTS_VARIABLE}; for that cluster, use {FLAG} "${ENDPOINTS_VARIABLE}"'
         )

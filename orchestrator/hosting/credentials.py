@@ -40,8 +40,8 @@ ADMIN: Final = "admin"
 """The client that is created with the folder."""
 
 RotationStage: TypeAlias = Literal["added", "used", "removed"]
-"""What has happened to a new key, or to the old one: nodes and clients know the new one, the nodes
-use it, and the old one is not valid any more."""
+"""What has happened to a new key, or to the old one: nodes and clients know the new key, the nodes
+use it, and the old key is not valid any more."""
 
 
 class CredentialFolder:
@@ -73,7 +73,7 @@ class CredentialFolder:
             raise BadConfiguration(
                 f"{path} has credentials already",
                 hint=f"{PROGRAM} credentials list {path}   shows them\n"
-                f"{PROGRAM} credentials add {path} NAME   adds one",
+                f"{PROGRAM} credentials add {path} NAME   adds a credential",
             )
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         cluster, admin = new_pair(), new_pair()
@@ -192,7 +192,8 @@ class CredentialFolder:
             if (self.path / node_file(name)).exists():
                 return list(self._node(name).cluster)
         raise BadConfiguration(
-            f"{self.path} has no file of a node, and only those have the secret key of the cluster",
+            f"{self.path} has no file of a node, and only node files have the secret key of the"
+            " cluster",
             hint="run this command where the credentials were created",
         )
 

@@ -87,7 +87,7 @@ def await_ready(
 
 
 def _awaited(view: ClusterView, diagnosis: Diagnosis) -> list[str]:
-    """Return the nodes that are not ready, except those that answer and can't get any further."""
+    """Return the nodes that are not ready, except nodes that answer and can't get any further."""
     if diagnosis.missing_majority():
         return [node.name for node in view.nodes if node.status is None]
     late = [node.name for node in view.nodes if node.state != "ready"]
@@ -158,7 +158,7 @@ def _explain(
     if view.faults:
         lines.append(f"faults between the nodes are in force:  {PROGRAM} heal   ends them")
     if view.leader is not None:
-        lines.append(f"{view.leader} leads, and what runs is left running")
+        lines.append(f"{view.leader} leads, and the running nodes keep running")
     else:
         lines.append(health.summary)
         lines.append("the nodes that were started keep running")

@@ -107,7 +107,7 @@ class TemporaryCluster(CleanupStack):
         }
 
     def events_up_to(self, last_node: int) -> list[str]:
-        """Return the event endpoints of all nodes, and of those that may be added up to a number.
+        """Return the event endpoints of all nodes, and of nodes that may be added up to a number.
 
         The first :meth:`up` may change them.
         """
@@ -141,10 +141,12 @@ class TemporaryCluster(CleanupStack):
             self._claim = _write_file(self.folder, self._size, self._settings)
 
     def serve_redis(self) -> str:
-        """Return the URL of the Redis gateway. Start one if ``shape`` has no section `gateway`.
+        """Return the URL of the Redis gateway.
+
+        Start a gateway if ``shape`` has no section `gateway`.
 
         Raises:
-            OrchestratorError: it could not be started.
+            OrchestratorError: the gateway could not be started.
         """
         if self.cluster.state.redis:
             return self._start_gateway()

@@ -55,7 +55,7 @@ _NAMES = ("orchestrator.testing", "raftcache_orchestrator.testing")
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    """Add the options, unless this plugin is there under its other name: then replace it."""
+    """Add the options, unless this plugin is loaded under its other name; then replace that."""
     others = [name for name in _NAMES if name != __name__ and pluginmanager.has_plugin(name)]
     if others:
         pluginmanager.unregister(name=others[0])
@@ -84,7 +84,7 @@ def pytest_fixture_setup() -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_call() -> None:
-    """Record it again when all fixtures are set up."""
+    """Record the cluster again when all fixtures are set up."""
     _current.choose()
 
 
@@ -120,7 +120,7 @@ def raft_cluster(request: pytest.FixtureRequest, _raft_cluster_pool: Pool) -> It
 def raft_cluster_session(
     pytestconfig: pytest.Config, _raft_cluster_pool: Pool
 ) -> Iterator[RaftCluster]:
-    """A real cluster for all tests. Each finds what the others have left."""
+    """A real cluster for all tests. Data and faults remain from test to test."""
     shape = _default(pytestconfig)
     with _started(lambda: _raft_cluster_pool.make(shape)) as cluster:
         yield cluster

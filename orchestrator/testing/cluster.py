@@ -53,7 +53,7 @@ class RaftCluster:
         self.cluster = site.cluster
         """The cluster as a library object, for what this class does not offer."""
         self.folder = site.folder
-        """The folder of its cluster.yaml, logs and data, while it runs."""
+        """The folder of cluster.yaml, the logs and the data, while the cluster runs."""
         self._site = site
         self._evidence = evidence
         self._endpoints = dict(site.endpoints)
@@ -78,14 +78,14 @@ class RaftCluster:
 
     @property
     def endpoints(self) -> list[str]:
-        """The client endpoints of all nodes for ``Client(...)``, including those that are down."""
+        """The client endpoints of all nodes for ``Client(...)``, including nodes that are down."""
         return list(self._endpoints.values())
 
     @property
     def environment(self) -> dict[str, str]:
         """This process's environment with ``RAFTCACHE_ENDPOINTS``, for services that you start.
 
-        With it `bin/cluster` uses this cluster, too.
+        In this environment, `bin/cluster` uses this cluster, too.
         """
         return {**os.environ, **self._site.environment}
 
@@ -119,14 +119,14 @@ class RaftCluster:
 
     @property
     def leader(self) -> str:
-        """The leader. Waits until there is one, or raises TryAgain at once if there can be none."""
+        """The leader. Waits for an election, or raises TryAgain at once without a quorum."""
         leader = self._wait("leader").leader
         assert leader is not None, "a wait for a leader ends with one"
         return leader
 
     @property
     def followers(self) -> list[str]:
-        """The nodes that do not lead, including those that are down."""
+        """The nodes that do not lead, including nodes that are down."""
         leader = self.leader
         return [name for name in self.nodes if name != leader]
 
@@ -138,7 +138,7 @@ class RaftCluster:
         """Wait until there is a leader and all nodes have caught up.
 
         Raises:
-            TryAgain: they did not in time; at once if there can be no leader.
+            TryAgain: the timeout passed, or no leader can be elected.
         """
         self._wait("ready")
 
@@ -160,8 +160,8 @@ class RaftCluster:
     ) -> RecordingClient:
         """Return a client whose operations :meth:`assert_linearizable` checks.
 
-        With ``wrapping``, the operations of that client are recorded, for example the one of your
-        service. Use one for each thread.
+        With ``wrapping``, the operations of that client are recorded, for example your service's
+        client. Use a recording client for each thread.
         """
         self._recorders += 1
         inner = self.client(timeout=timeout) if wrapping is None else wrapping
@@ -176,8 +176,8 @@ class RaftCluster:
         """
         self._recording.history()  # report mistakes in the arguments first
         advice = (
-            "a majority of the nodes must be up and connected for the verdict; heal(), resume() or "
-            "start() first"
+            "a majority of the nodes must be up and connected for the linearizability check;"
+            " heal(), resume() or start() first"
         )
         if missing := self.status().obstacle():
             raise AssertionError(f"the keys can't be read back ({missing.reason}): {advice}")
@@ -203,7 +203,7 @@ class RaftCluster:
         return self._inject("kill", nodes, self.cluster.kill)
 
     def stop(self, *nodes: str) -> Failover:
-        """Stop nodes in order, as an upgrade would. They stay down until :meth:`start`."""
+        """Stop nodes gracefully, as an upgrade would. They stay down until :meth:`start`."""
         return self._inject("stop", nodes, self.cluster.stop)
 
     def pause(self, *nodes: str) -> Failover:
@@ -211,7 +211,7 @@ class RaftCluster:
         return self._inject("pause", nodes or ("leader",), self.cluster.pause)
 
     def resume(self, *nodes: str) -> list[str]:
-        """Resume nodes (default: all that are paused); return those that were paused."""
+        """Resume nodes (default: all that are paused); return the nodes that were paused."""
         return self._do("resume", nodes, self.cluster.resume)
 
     def start(self, *nodes: str) -> list[str]:
@@ -246,7 +246,7 @@ class RaftCluster:
         """Heal everything and delete all keys, for the next test.
 
         Raises:
-            OrchestratorError, RequestError: that failed.
+            OrchestratorError, RequestError: the cluster could not be reset.
         """
         self.close_clients()
         self._recording = Recording()
@@ -288,7 +288,7 @@ class RaftCluster:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Close it."""
+        """Close the cluster."""
         self.close()
 
     def report(self) -> str:

@@ -48,7 +48,7 @@ def read_shape(default: Shape, arguments: tuple[Any, ...], options: Mapping[str,
     """
     if arguments:
         raise UsageError(
-            f"takes names only, not {arguments[0]!r}: "
+            f"takes only keyword arguments, not {arguments[0]!r}: "
             'for example @pytest.mark.raft_cluster(nodes=5, durability="memory")'
         )
     for name in options:
@@ -147,7 +147,7 @@ class Pool:
         """Start a cluster. It runs until it or the pool is closed.
 
         Raises:
-            OrchestratorError: it could not be started. Nothing is left of it.
+            OrchestratorError: the cluster could not be started. Nothing is left of it.
         """
         site = TemporaryCluster(
             shape.nodes, prefix="raftcache-test-", shape=shape.settings, signals=False

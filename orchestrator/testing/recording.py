@@ -1,4 +1,4 @@
-"""Recording clients for tests, and the verdict over all that they did."""
+"""Recording clients for tests, and the check of their operations."""
 
 from collections.abc import Iterable
 from pathlib import Path
@@ -25,17 +25,17 @@ class Recording(HistoryRecorder):
         """Return all operations.
 
         Raises:
-            AssertionError: there are none, or a client is still at work.
+            AssertionError: nothing was recorded, or a client still has a call in progress.
         """
         if self.in_progress:
             busy = ", ".join(sorted(set(self.in_progress.copy().values()))[:5])
             raise AssertionError(
-                f"a recording client is still at work ({busy}): join the threads that use it "
-                "before you ask for the verdict, or its operation would be missing"
+                f"a recording client still has a call in progress ({busy}): join the threads that"
+                " use it before the linearizability check, or its operation would be missing"
             )
         if not self.operations:
             raise AssertionError(
-                "nothing was recorded, so there is nothing to judge: let your threads work "
+                "nothing was recorded, so there is nothing to check: let your threads work "
                 "with raft_cluster.recording_client(), or wrap the client of your service "
                 "with raft_cluster.recording_client(wrapping=client)"
             )
@@ -43,9 +43,9 @@ class Recording(HistoryRecorder):
 
 
 class RecordingClient(_RecordingClient):
-    """A client whose operations are recorded; otherwise it does what the client inside does.
+    """Wraps a client and records its operations.
 
-    It has only the methods whose operations are recorded: the others could not be judged.
+    It has only the methods whose operations are recorded: other calls could not be checked.
     """
 
     def __getattr__(self, name: str) -> Any:
@@ -54,7 +54,7 @@ class RecordingClient(_RecordingClient):
             raise AttributeError(name)
         raise AttributeError(
             f"a recording client has no `{name}`: it records {_RECORDED}, and what is not "
-            "recorded can't be judged. For anything else use raft_cluster.client(), with keys "
+            "recorded can't be checked. For anything else use raft_cluster.client(), with keys "
             "that no recording client writes"
         )
 

@@ -59,7 +59,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
     loop is closed, the client continues in the next loop, with the same session and its locks. A
     client that was closed opens again in ``async with``.
 
-    The event loop renews the session. If it is blocked for two thirds of ``session_ttl``, the
+    The event loop renews the session. If the loop is blocked for two thirds of ``session_ttl``, the
     client can lose its locks, its claimed jobs and its bound keys.
 
     ``items`` and ``keys`` return asynchronous iterators, for ``async for``. ``pipeline``, ``lock``
@@ -142,7 +142,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         """Return a client of the local cluster, which :func:`local_endpoints` finds.
 
         In tests with the fixture ``raft_cluster``, this is the cluster of the current test. The
-        options are those of :class:`AsyncClient`.
+        options are the same as for :class:`AsyncClient`.
 
         Raises:
             NoLocalCluster: No cluster was found, or it is not running. The message says what to do.
@@ -203,12 +203,12 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
     ) -> AsyncWatch[V]:
         """Return an asynchronous iterator over the changes of a key or of keys with ``prefix``.
 
-        It has the arguments and the guarantees of :meth:`Client.watch`, but it is no coroutine, so
-        it can't ask for the current revision before it returns. Without ``from_rev``, the watch
-        starts in the background, and the client's later reads and writes wait for that. So it
-        includes every change that this client makes after this call. The changes of other clients
-        are included once an ``async with`` block of the watch is entered, or such a read or write
-        has succeeded. The watch uses the connections of its client.
+        It has the arguments and the guarantees of :meth:`Client.watch`, but it is not a coroutine,
+        so it can't ask for the current revision before it returns. Without ``from_rev``, the watch
+        starts in the background, and the client's later reads and writes wait until it has started.
+        So the watch includes every change that this client makes after this call. The changes of
+        other clients are included once an ``async with`` block of the watch is entered, or such a
+        read or write has succeeded. The watch uses the connections of its client.
 
         Raises:
             Compacted: (from the iterator) The cluster no longer has the history back to
@@ -374,7 +374,9 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
             return loop
         if self._loop is not None:
             if not self._loop.is_closed():
-                raise RuntimeError("an AsyncClient belongs to one event loop: make one in each")
+                raise RuntimeError(
+                    "an AsyncClient belongs to one event loop: create a client in each loop"
+                )
             self._direct.abandon()
             self._transport.abandon()
             self._transport = AsyncTransport(self._routing)

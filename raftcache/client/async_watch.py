@@ -41,7 +41,7 @@ class AsyncWatch(WatchBase[V]):
         self._unstarted: set[Self] = set()
         """The watches for whose start the calls of the client wait."""
         self._poll: asyncio.Task[None] | None = None
-        """It may outlast the call that began it."""
+        """The pending poll, which may outlast the call that began it."""
         self._is_iterated = False
         self._closed = False
 
@@ -145,7 +145,9 @@ class AsyncWatch(WatchBase[V]):
 
     async def _poll_once(self, left_ms: float) -> None:
         if self._is_iterated:
-            raise RuntimeError("another task iterates over this watch: each needs its own")
+            raise RuntimeError(
+                "another task iterates over this watch: each task needs its own watch"
+            )
         try:
             self._is_iterated = True
             poll = _running(self._poll) or _in_background(self._poll_until(now_ms() + left_ms))

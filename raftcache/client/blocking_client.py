@@ -47,12 +47,13 @@ class Client(Commands[V], ClientBase[V], Closeable):
         exactly_once: Number the writes in a session, so that a write can be retried safely.
         session_ttl: The cluster ends the session after this many seconds without contact.
         key: The credential file of this client, for a cluster that requires one. By default, it
-            is named by the environment variable RAFTCACHE_KEY, if that is set. "": none.
+            is named by the environment variable RAFTCACHE_KEY, if that is set. Pass "" to use no
+            credential.
 
     By default every write is applied at most once, even if nodes fail. With the first write the
-    client opens a session and numbers its writes in it. It then retries a write until a node
-    answers or the timeout passes. With ``exactly_once=False`` the client sends each write only
-    once. If the reply is lost, the outcome is unknown.
+    client opens a session and numbers its writes in that session. The client then retries a write
+    until a node answers or the timeout passes. With ``exactly_once=False`` the client sends each
+    write only once. If the reply is lost, the outcome is unknown.
 
     Every method raises a :class:`raftcache.errors.DefiniteError` if the operation had no effect and
     never will, and a :class:`raftcache.errors.IndefiniteError` if a write may have taken effect.
@@ -135,7 +136,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         """Return a client of the local cluster, which :func:`local_endpoints` finds.
 
         In tests with the fixture ``raft_cluster``, this is the cluster of the current test. The
-        options are those of :class:`Client`.
+        options are the same as for :class:`Client`.
 
         Raises:
             NoLocalCluster: No cluster was found, or it is not running. The message says what to do.

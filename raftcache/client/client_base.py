@@ -99,7 +99,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         self._watches: SharedWeakSet[Any] = SharedWeakSet()
         """Everything that is closed with the client."""
         self._entered: dict[bytes, list[Any]] = {}
-        """The places of open ``with`` blocks, by queue, for recipes."""
+        """The leases of open ``with`` blocks, by queue, for recipes."""
         self._connect()
 
     def _connect(self) -> None:
@@ -124,17 +124,19 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         return f"<{type(self).__name__} of {', '.join(self._routing.endpoints)}: {how}>"
 
     def _advice(self) -> str:
-        return f"create one there, with the endpoints {','.join(self._root._routing.endpoints)}"
+        return (
+            f"create a client there, with the endpoints {','.join(self._root._routing.endpoints)}"
+        )
 
     def add_listener(self, listener: Listener) -> None:
         """Call ``listener`` with the new :class:`State` when the state of the session changes.
 
-        It also receives ``SUSPENDED`` when a watch has reached no node for the timeout of the
-        client, and ``CONNECTED`` when the cluster answers again. The watch continues.
+        The listener also receives ``SUSPENDED`` when a watch has reached no node for the timeout of
+        the client, and ``CONNECTED`` when the cluster answers again. The watch continues.
 
-        A blocking client calls it in a separate thread, and calls it again if it raises a
-        ``RequestError``. An asyncio client calls it once, in its event loop, and does not await its
-        result: to use the client, the listener must start a task.
+        A blocking client calls the listener in a separate thread, and calls it again if it raises a
+        ``RequestError``. An asyncio client calls the listener once, in its event loop, and does not
+        await its result: to use the client, the listener must start a task.
         """
         self._root._listeners.append(listener)
 
@@ -142,7 +144,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         """Stop calling ``listener``.
 
         Raises:
-            ValueError: It is not a listener of this client.
+            ValueError: ``listener`` was not added to this client.
         """
         if listener not in self._root._listeners:
             raise ValueError(f"{listener!r} is not a listener of this client")
@@ -163,7 +165,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
 
     @property
     def state(self) -> State | None:
-        """The state of the session. None: the client has not opened one yet."""
+        """The state of the session, or None if the client has not opened a session yet."""
         self._root._notice_fork()
         session = self._root._session
         return None if session is None else session.state(now_ms())
@@ -211,7 +213,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     def _delete_later(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
         """Delete keys in the background, for recipes that could not delete them.
 
-        If ``session`` has ended, their write may have been retried in the current one.
+        If ``session`` has ended, their write may have been retried in the current session.
         """
         if not session.is_inherited and (current := self._session) is not None:
             self._start_cleanup(Cleanup(current, spec, current.numbers.last))
@@ -253,8 +255,8 @@ def check_client(client: object, name: str, other: str, *, is_async: bool) -> No
     """Check that a client is of the kind that the recipe ``name`` needs.
 
     Raises:
-        TypeError: It is of the other kind, which the recipe ``other`` is for.
+        TypeError: The client is of the other kind, which the recipe ``other`` is for.
     """
     if hasattr(client, "__aenter__") is not is_async:
         needed = "an AsyncClient" if is_async else "a Client"
-        raise TypeError(f"{name} needs {needed}, not {client!r}: use {other} for this one")
+        raise TypeError(f"{name} needs {needed}, not {client!r}: use {other} for this client")

@@ -52,7 +52,7 @@ class ClientKey:
 
 
 def find_key(path: str | Path | None) -> ClientKey | None:
-    """Return the credential in this file. None: the one that RAFTCACHE_KEY names, if it is set.
+    """Return the credential in this file. None: the file that RAFTCACHE_KEY names, if it is set.
 
     Raises:
         KeyFileError: The file cannot be used.

@@ -60,7 +60,7 @@ StrKeys = TypeVar("StrKeys")
 
 
 class _Iteration(Generic[Items, StrItems, Keys, StrKeys]):
-    """The methods that return iterators. Those of an asyncio client are asynchronous.
+    """The methods that return iterators. In an asyncio client, the iterators are asynchronous.
 
     The type parameters are the iterators over items and over keys, without and with ``as_str``.
     """
@@ -98,10 +98,10 @@ class _Iteration(Generic[Items, StrItems, Keys, StrKeys]):
     ) -> Any:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
 
-        That raises :class:`Compacted` if concurrent writes exceed what the history holds. With
-        ``snapshot=False`` each page shows the present instead, so the iteration always finishes. A
-        key that exists all the time is then yielded once, and any other key is yielded at most
-        once.
+        The iteration raises :class:`Compacted` if concurrent writes exceed what the history holds.
+        With ``snapshot=False`` each page shows the current data instead, so the iteration always
+        finishes. A key that exists all the time is then yielded once, and any other key is yielded
+        at most once.
 
         With ``reverse``, the last key comes first. With ``as_str``, keys are str instead of bytes.
         An item can be unpacked: ``for key, value in cache.items()``.
@@ -141,7 +141,7 @@ class _Iteration(Generic[Items, StrItems, Keys, StrKeys]):
         snapshot: bool = True,
         timeout: Seconds | None = None,
     ) -> Any:
-        """Yield the keys with ``prefix``, sorted. The arguments are those of :meth:`items`."""
+        """Yield the keys with ``prefix``, sorted. See :meth:`items` for the arguments."""
         options = {"keys_only": True, "reverse": reverse}
         return self._walk(prefix, as_str=as_str, snapshot=snapshot, timeout=timeout, **options)
 
@@ -180,7 +180,7 @@ class WriteCommands(Generic[V]):
             key: The key, as bytes or text.
             value: The value, in a type that the client's codec can encode.
             ttl: The key expires after this many seconds of cluster time. None: it never expires.
-            keep_ttl: An existing key keeps its TTL, and stays sliding or bound. That excludes
+            keep_ttl: An existing key keeps its TTL, and stays sliding or bound. Not allowed with
                 ``ttl``, ``sliding`` and ``bind``.
             sliding: Each read of the key restarts its TTL.
             bind: The key is deleted when the session of this client ends.
@@ -189,9 +189,9 @@ class WriteCommands(Generic[V]):
             if_value: Write only if this is the current value of the key.
             fence: Write only if this lock is still held, as in ``fence=held.fence``.
             timeout: The deadline in seconds.
-            wait: False: queue the write and return 0 as soon as the queue has room. It is not
-                acknowledged and may be lost. That excludes ``bind``, conditions, ``fence`` and
-                ``timeout``.
+            wait: False: queue the write and return 0 as soon as the queue has room. The write is
+                not acknowledged and may be lost. Not allowed with ``bind``, conditions, ``fence``
+                and ``timeout``.
 
         Raises:
             Conflict: ``if_mod_rev`` or ``if_value`` does not match. The error has the current
@@ -257,7 +257,7 @@ class WriteCommands(Generic[V]):
         fence: Fence | None = None,
         timeout: Seconds | None = None,
     ) -> bool:
-        """Delete a key; return whether it existed. The conditions are those of :meth:`set`."""
+        """Delete a key; return whether it existed. See :meth:`set` for the conditions."""
         operation = Delete(key, if_mod_rev, if_value, fence)
         return self._write(operation, wire_format.deleted_of, timeout)
 
@@ -327,7 +327,7 @@ class WriteCommands(Generic[V]):
     ) -> int:
         """Write bytes or text at the end of a key's value; return its new length in bytes.
 
-        A missing key counts as empty, and an existing one keeps its TTL. The codec is not applied.
+        A missing key counts as empty, and an existing key keeps its TTL. The codec is not applied.
         With ``offset``, the value is overwritten from that position on. A gap is filled with zero
         bytes.
 
@@ -373,9 +373,9 @@ class WriteCommands(Generic[V]):
     ) -> list[Outcome]:
         """Send up to 1,000 operations in one request; return their outcomes in the same order.
 
-        The operations are independent. If one fails, its outcome is the error object (it is not
-        raised), and the other operations still run. The request must be smaller than the cluster's
-        ``limits.request`` (4 MiB by default). A :meth:`pipeline` has no such limit.
+        The operations are independent. If an operation fails, its outcome is the error object (it
+        is not raised), and the other operations still run. The request must be smaller than the
+        cluster's ``limits.request`` (4 MiB by default). A :meth:`pipeline` has no such limit.
         """
         return self._run(comparisons.batch(self._requests, operations), timeout)
 
@@ -432,7 +432,7 @@ class WriteCommands(Generic[V]):
         ``AsyncClient``, it may be a coroutine function. Without ``ttl``, the key keeps its TTL.
 
         Raises:
-            Conflict: Every attempt within ``timeout`` met a change. Nothing was written.
+            Conflict: The key changed during every attempt within ``timeout``. Nothing was written.
         """
         write = Set(key, default, ttl=ttl, fence=fence)
         seconds = self._seconds(timeout)
@@ -449,7 +449,8 @@ class WriteCommands(Generic[V]):
         """Write any number of keys, from a dict or from pairs of key and value.
 
         Up to 1,000 keys with up to 1 MiB are written atomically, if ``limits.request`` allows that.
-        More are written in order, in several such transactions, and ``timeout`` applies to each.
+        More keys are written in order, in several such transactions, and ``timeout`` applies to
+        each.
 
         Raises:
             DefiniteError: No key was written.
@@ -463,7 +464,7 @@ class WriteCommands(Generic[V]):
     ) -> int:
         """Delete any number of keys, and return how many of them existed.
 
-        It is atomic within the limits of :meth:`set_many`, and raises the same errors.
+        The call is atomic within the limits of :meth:`set_many`, and raises the same errors.
         """
         return self._run(many_keys.delete(self._requests, keys, fence, self._seconds(timeout)))
 
@@ -517,7 +518,7 @@ class Commands(
         faster, but the value may be outdated.
 
         Raises:
-            WrongType: The key has a collection of the Redis gateway.
+            WrongType: The key holds a Redis collection, such as a list or a hash.
         """
         read = (
             wire_format.value_of
@@ -562,13 +563,13 @@ class Commands(
         The range is all keys with ``prefix``, or all keys from ``start`` (inclusive) to ``end``
         (exclusive). To get the next page of the same snapshot, pass the last key of this page as
         ``after`` and its ``at_rev`` as ``at_rev``. With ``keys_only``, the values are empty.
-        Without it, the collections of the Redis gateway are left out.
+        Otherwise, keys that hold Redis collections are left out.
         With ``reverse``, the last key comes first, and ``after`` continues with smaller keys.
         ``local`` has the same meaning as in :meth:`get`.
 
         Raises:
             Compacted: The cluster no longer has the history back to ``at_rev``. Start again without
-                it.
+                ``at_rev``.
         """
         options = {"limit": limit, "keys_only": keys_only, "reverse": reverse, "at_rev": at_rev}
         read = "local" if local else None
@@ -582,11 +583,11 @@ class Commands(
     # Methods that combine requests or conditions
 
     def exists(self, key: Text, *, timeout: Seconds | None = None) -> bool:
-        """Return whether a key exists. That does not restart a sliding TTL."""
+        """Return whether a key exists, without restarting a sliding TTL."""
         return self._run(single_keys.exists(key), timeout)
 
     def ttl(self, key: Text, *, timeout: Seconds | None = None) -> float | None:
-        """Return the seconds until a key expires. That does not restart a sliding TTL.
+        """Return the seconds until a key expires, without restarting a sliding TTL.
 
         The result is ``math.inf`` if the key does not expire, and None if it does not exist.
         """
@@ -600,12 +601,12 @@ class Commands(
         ttl: Seconds | None = None,
         timeout: Seconds | None = None,
     ) -> V:
-        """Return the value of a key. If there is none, write ``default`` and return that.
+        """Return the value of a key. If the key is missing, write and return ``default``.
 
-        If ``default`` is a function, it is called only then, and its result is written. With an
-        ``AsyncClient``, it may be a coroutine function. Several callers may call their functions at
-        the same time; all of them get the value that was written first. ``timeout`` applies to each
-        request.
+        If ``default`` is a function, it is called only for a missing key, and its result is
+        written. With an ``AsyncClient``, it may be a coroutine function. Several callers may call
+        their functions at the same time; all of them get the value that was written first.
+        ``timeout`` applies to each request.
         """
         write = Set(key, default, ttl=ttl)
         return self._run(single_keys.get_or_set(self._requests, write, self._seconds(timeout)))
@@ -613,7 +614,7 @@ class Commands(
     def get_many(self, keys: Iterable[K], *, timeout: Seconds | None = None) -> dict[K, V]:
         """Return the values of any number of keys, as a dict without the keys that do not exist.
 
-        Up to 1,000 keys whose values fit in one reply are read atomically. More are read with
+        Up to 1,000 keys whose values fit in one reply are read atomically. More keys are read with
         several requests, and ``timeout`` applies to each.
         """
         return self._run(many_keys.get(self._requests, keys, self._seconds(timeout)))
@@ -640,13 +641,13 @@ class Commands(
     def ping(
         self, endpoint: str | None = None, *, timeout: Seconds | None = None
     ) -> Mapping[str, Any]:
-        """Return the protocol, build and cluster ID of a node: the one at ``endpoint``, or any."""
+        """Return the protocol, build and cluster ID of the node at ``endpoint``, or of any node."""
         return self._perform(specs.ask("ping", endpoint), timeout)
 
     def status(
         self, endpoint: str | None = None, *, timeout: Seconds | None = None
     ) -> Mapping[str, Any]:
-        """Return the status of a node and its view of the cluster: ``endpoint``, or any node."""
+        """Return the status and the cluster view of the node at ``endpoint``, or of any node."""
         return self._perform(specs.ask("status", endpoint), timeout)
 
     def hash(
@@ -713,7 +714,7 @@ class AsyncWriteCommands(Generic[V]):
             fence: Fence | None = None,
             timeout: Seconds | None = None,
         ) -> V:
-            """Replace the value of a key by ``function(value)`` atomically; return the new one."""
+            """Replace the value of a key by ``function(value)`` atomically; return the result."""
 
         async def set_many(
             self,
@@ -789,12 +790,12 @@ class AsyncCommands(
             ttl: Seconds | None = None,
             timeout: Seconds | None = None,
         ) -> V:
-            """Return the value of a key. If there is none, write ``default`` and return that."""
+            """Return the value of a key. If the key is missing, write and return ``default``."""
 
         async def get_many(
             self, keys: Iterable[K], *, timeout: Seconds | None = None
         ) -> dict[K, V]:
-            """Return the values of those keys that exist."""
+            """Return the values of the keys that exist."""
 
     else:
         get = as_coroutine(Commands.get)

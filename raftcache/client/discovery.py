@@ -53,9 +53,10 @@ class NoLocalCluster(RaftCacheError, LookupError):  # noqa: N818 - as the errors
 def local_endpoints(folder: str | Path | None = None) -> tuple[str, ...]:
     """Return the client endpoints of the local cluster.
 
-    If ``folder`` is None and the environment variable RAFTCACHE_ENDPOINTS is set, they are taken
-    from it; ``bin/cluster run`` sets it for its command. Otherwise they are the endpoints of the
-    nearest cluster, searched from ``folder`` (by default the working directory) upward.
+    If ``folder`` is None and the environment variable RAFTCACHE_ENDPOINTS is set, the endpoints
+    come from that variable; ``bin/cluster run`` sets it for its command. Otherwise they are the
+    endpoints of the nearest cluster, searched from ``folder`` (by default the working directory)
+    upward.
 
     Raises:
         NoLocalCluster: No cluster was found, or it is not running.
@@ -77,7 +78,8 @@ def _find_state_file(folder: str | Path | None) -> Path:
         start = Path.cwd() if folder is None else Path(folder).absolute()
     except FileNotFoundError as error:
         raise NoLocalCluster(
-            f"the working directory was deleted: change to another one, or set {ENDPOINTS_VARIABLE}"
+            "the working directory was deleted: change to another directory, or set"
+            f" {ENDPOINTS_VARIABLE}"
         ) from error
     for parent in (start, *start.parents):
         if _may_be_file(parent / _STATE):
@@ -119,7 +121,7 @@ def _running_cluster(file: Path) -> _Cluster:
     try:
         found = msgspec.json.decode(file.read_bytes(), type=_Cluster)
     except (OSError, msgspec.MsgspecError) as error:
-        raise NoLocalCluster(f"{file} can't be read as a cluster's: {error}") from error
+        raise NoLocalCluster(f"{file} can't be read as the state of a cluster: {error}") from error
     if not found.run_id or not _is_running(found.supervisor, file.parent / "run"):
         raise NoLocalCluster(f"the cluster of {file.parent.parent} is not running: {_ADVICE}")
     return found

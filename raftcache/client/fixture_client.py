@@ -128,7 +128,7 @@ def local_client(kind: type[C], folder: Folder, options: dict[str, Any]) -> C:
     """Return a client of the local cluster, or in a test without ``folder`` of its cluster.
 
     Raises:
-        NoLocalCluster: There is none, and no fixture is expected to start one.
+        NoLocalCluster: No cluster runs, and no fixture is expected to start one.
     """
     if folder is not None or not (fixture.is_loaded or _is_conftest_imported()):
         return kind(**local_arguments(folder, options))

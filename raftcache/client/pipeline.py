@@ -181,7 +181,7 @@ class _Collected(Generic[V]):
         replace: bool = True,
         fence: Fence | None = None,
     ) -> Deferred[bool]:
-        """Copy or move a key with its TTL. The result says whether it did."""
+        """Copy or move a key with its TTL. The result says whether ``target`` was written."""
         return self._add(Copy(source, target, move, replace, fence))
 
     def expire(
@@ -204,7 +204,7 @@ class _Collected(Generic[V]):
         fence: Fence | None = None,
     ) -> Deferred[bool]: ...
     def add(self, operation: Any, value: object = _NO_VALUE, **options: Any) -> Deferred[Any]:
-        """Write a key unless it exists, as ``add(key, value)``. The result says whether it did.
+        """Write a key unless it exists, as ``add(key, value)``. The result is True if written.
 
         With one argument, add any operation. The result is the same as in :meth:`Client.batch`.
         """

@@ -36,5 +36,5 @@ class Closeable(NotCopyable):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Close it."""
+        """Close the cluster."""
         self.close()

@@ -118,7 +118,7 @@ class ObjectCache:
         return {key: value for key, value in found.items() if value is not MISSING}
 
     def set_many(self, values: Mapping[str, Any], ttl: float | None) -> set[str]:
-        """Store objects; return the keys of those that can't be stored, and delete these keys."""
+        """Store objects; return the keys whose objects can't be stored, and delete these keys."""
         if ttl == 0:
             return set() if self.delete_many(values) else set(values)
         keys = {self._name(key): key for key in values}
@@ -144,7 +144,7 @@ class ObjectCache:
         return not self.set_many({key: value}, ttl)
 
     def add(self, key: str, value: Any, ttl: float | None) -> bool:
-        """Store an object unless there is one; return whether it was stored."""
+        """Store an object unless the key exists; return whether the object was stored."""
         name = self._name(key)
         if ttl == 0:
             return self._run(lambda client: client.get(name) is None, False)
@@ -208,7 +208,7 @@ class ObjectCache:
         return self._run(lambda client: client.get(self._name(key)) is not None, False)
 
     def delete(self, key: str) -> bool:
-        """Delete an object; return whether there was one."""
+        """Delete an object; return whether the key existed."""
         name = self._name(key)
         return self._run(lambda client: client.delete(name), False, [name])
 

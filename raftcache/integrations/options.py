@@ -86,7 +86,7 @@ def _parse(name: str, value: Any, parse: Parse) -> Any:
 def _advice(name: str, known: Mapping[str, Parse]) -> str:
     contained = [option for option in known if option in name]
     [nearest] = get_close_matches(name, contained or known, n=1, cutoff=0)
-    advice = f"it is unknown, and the nearest known one is {nearest}"
+    advice = f"it is unknown, and the nearest known option is {nearest}"
     if name in _SIZE_LIMITS:
         return f"{advice}. The cluster's setting cache.max_bytes limits the size"
     return advice

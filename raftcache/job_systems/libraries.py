@@ -99,7 +99,8 @@ class Library(NamedTuple):
     idle_keys: tuple[KeyPattern, ...] = ()
     """The keys that identify the library while its queues are empty, but that hold no jobs."""
     evidence: tuple[KeyPattern, ...] = ()
-    """The keys that exist while it is in use. Its other keys share the text before the marker."""
+    """The keys that exist while the library is in use. Its other keys share the text before the
+    marker."""
     prefixes: tuple[bytes, ...] = ()
     """How its names begin after the namespace. By default, all names share one prefix."""
     other_names: bytes = b""
@@ -108,7 +109,7 @@ class Library(NamedTuple):
     has_namespace: bool = False
     """Whether all its names begin with the same text, up to the first colon."""
     has_arbitrary_lists: bool = False
-    """Whether it names lists with digests, so that any list may be its own."""
+    """Whether the library names lists with digests, so that any list may be its own."""
     has_slow_scripts: bool = False
     """Whether its short scripts take as long in Redis as long scripts of other programs."""
 

@@ -71,7 +71,7 @@ from .status import status_of, storage_alarms
 from .turn_budget import Budget
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
-"""How many bytes of forwarded requests one turn takes. The rest waits for the next one."""
+"""How many bytes of forwarded requests one turn takes. The rest waits for the next turn."""
 LEADER_OPS = MEMBER_OPS | {TRANSFER_OP, BARRIER_OP, SUBSCRIPTIONS_OP}
 """Requests about the cluster, not about one node: followers forward them to the leader."""
 SLOW_TURN_MS = 20.0
@@ -184,7 +184,7 @@ class Server(NodeContext):
     def _create_parts(
         self, identity: Identity, snapshots: SnapshotSetup, setup: ServerSetup
     ) -> None:
-        """Create each part after those that it needs."""
+        """Create each part after the parts that it needs."""
         random = self._random
         self.maintenance = maintenance = Maintenance(self, self._now_us)
         self._quota = Quota(self, Evictor(self, maintenance.usage), maintenance.time.present_ms)

@@ -1,6 +1,6 @@
 """The settings of a node process: a JSON file that the orchestrator writes.
 
-Those that users choose are declared in ``raftcache.settings``.
+The settings that users choose are declared in ``raftcache.settings``.
 """
 
 import logging
@@ -49,9 +49,9 @@ class DiscoverySettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
     restore: str = ""
     """The path of a snapshot with which a new cluster begins."""
     keep_ttl: bool = False
-    """Whether its keys keep the times to live that they had when it was taken."""
+    """Whether restored keys keep the times to live that they had when the snapshot was taken."""
     restore_folder: str = ""
-    """The folder of a node, if that snapshot was made from one."""
+    """The folder of a node, if that snapshot was made from a folder."""
 
     @property
     def restore_source(self) -> str:

@@ -10,7 +10,7 @@ APPLY_STEPS = 8
 
 
 class Budget:
-    """The remaining time of a turn. ``clock`` returns seconds; without one, steps are counted."""
+    """The remaining time of a turn. ``clock`` returns seconds; if it is None, steps are counted."""
 
     def __init__(self, clock: Callable[[], float] | None) -> None:
         self._elapsed = clock or self._count

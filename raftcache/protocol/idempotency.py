@@ -123,7 +123,7 @@ def _idempotent(session: Any, seq: int, given_ack: Any, mutation: Unnumbered) ->
 
 
 def _check_unnumbered(wire: AnyWire) -> None:
-    """Refuse fields that would have no effect, because the client expects one."""
+    """Refuse fields that would have no effect, because the client expects an effect."""
     if wire.ack is not UNSET:
         raise FieldError("bad_request", "`ack` needs `seq`, and `session`")
     if wire.session is not UNSET and not getattr(wire, "bind", False):

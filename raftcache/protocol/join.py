@@ -27,7 +27,7 @@ class JoinRequest(msgspec.Struct, frozen=True, array_like=True, tag="join"):
     ``incarnation`` is 0 for a node without state, which asks to join. Otherwise the node has not
     heard from any peer for a while and asks whether it is still a member. ``claim`` is a random
     text of each process that asks to join: an incarnation is given to one process and to no later
-    one.
+    process.
     """
 
     cluster_id: str
@@ -44,8 +44,8 @@ class JoinAnswer(msgspec.Struct, frozen=True, array_like=True, tag="joined"):
     ``verdict``: ``granted`` (join as ``incarnation``), ``wait`` (ask again), ``removed`` (this
     incarnation is no longer a member and never will be), ``member`` (it is a member), ``copy``
     (another process is this member), ``lost`` (``source`` has no state either). ``message``
-    explains it to users. ``configuration`` is the newest committed one that ``source`` knows, and
-    ``index`` its position in the log.
+    explains it to users. ``configuration`` is the newest committed configuration that ``source``
+    knows, and ``index`` its position in the log.
     """
 
     cluster_id: str
@@ -92,7 +92,7 @@ class DiscoveryAnswer(msgspec.Struct, frozen=True, array_like=True, tag="discove
     client_endpoint: str
     seen: tuple[str, ...] = ()
     restores: bool = False
-    """Whether it begins the cluster with a snapshot."""
+    """Whether the node begins the cluster with a snapshot."""
 
 
 JoinFrame: TypeAlias = JoinRequest | JoinAnswer | DiscoveryRequest | DiscoveryAnswer

@@ -24,7 +24,7 @@ def is_caught_up(state: RaftState, peer: ServerId) -> bool:
 def on_tick(state: RaftState) -> None:
     """Advance the catch-up rounds of all followers by one tick.
 
-    They decide when a learner may vote. Those of voters are only shown in the status.
+    They decide when a learner may vote. The rounds of voters are only shown in the status.
     """
     for progress in state.progress.values():
         _tick_round(progress, state.log.last_index, state.options.election_ticks_min)

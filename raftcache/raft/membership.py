@@ -30,7 +30,7 @@ def change(state: RaftState, target: Configuration) -> Index:
     """Append the entry that begins the change to ``target``.
 
     Raises:
-        ChangeRefused: it can't start now, or ``target`` is invalid.
+        ChangeRefused: the change can't start now, or ``target`` is invalid.
     """
     assert not target.is_joint, "the joint configuration is created here"
     reason = _refusal(state, target)
@@ -63,8 +63,9 @@ def may_take_part(state: RaftState, server_id: ServerId) -> bool:
 
     A server that lacks the newest entries must accept leaders and candidates that it does not know
     yet, or it might never get those entries. Configuration entries assign incarnations in rising
-    order. A server that is newer than all known ones is therefore accepted. An older one that is no
-    member was removed, and is refused. A removed leader is accepted until there is another.
+    order. A server that is newer than all known servers is therefore accepted. An older server that
+    is not a member was removed, and is refused. A removed leader is accepted until there is
+    another.
     """
     if server_id == state.leader_id:
         return True

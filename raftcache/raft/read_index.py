@@ -10,10 +10,10 @@ The leader asks only a majority: the servers that answered first when all were a
 once per heartbeat interval. If they have not confirmed a round by the next tick, it asks all.
 
 A follower asks the leader for a read index, and answers from its own state machine once it has
-applied that entry. One request covers all reads since the last one. The leader keeps only the
-newest request of each follower, because its response is valid for the older ones too. The numbers
-of requests rise, and begin at random with each start of a server, so that a late response to its
-former process is ignored. All requests end with the term.
+applied that entry. One request covers all reads since the previous request. The leader keeps only
+the newest request of each follower, because its response is valid for the older requests too. The
+numbers of requests rise, and begin at random with each start of a server, so that a late response
+to its former process is ignored. All requests end with the term.
 """
 
 from collections.abc import Sequence
@@ -37,7 +37,7 @@ def request(state: RaftState, context: Any) -> None:
 def handle_read_index(state: RaftState, message: ReadIndex) -> None:
     """Queue a follower's request for the next round; refuse it if this server does not lead.
 
-    Assumes that ``core`` has settled the terms: the message is of the current one.
+    Assumes that ``core`` has settled the terms: the message has the current term.
     """
     assert message.term == state.current_term, "terms are settled first"
     if state.role is Role.LEADER:

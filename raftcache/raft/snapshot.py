@@ -1,7 +1,8 @@
 """The effect of snapshots on the log (§7, Figure 13).
 
 Here a snapshot is only a position in the log. The node takes, stores and sends its contents. This
-file decides which followers need one, and changes the log when one was taken or installed.
+file decides which followers need a snapshot, and changes the log when a snapshot was taken or
+installed.
 """
 
 from .configuration import Configuration, has_quorum

@@ -33,7 +33,7 @@ class NodeStatus:
         self._reply: asyncio.Task[Status] | None = None
 
     async def read(self) -> Status:
-        """Return the status. Requests at the same time share one.
+        """Return the status. Concurrent requests share one reply.
 
         Raises:
             HttpError: The node does not answer.

@@ -15,7 +15,7 @@ from .probe_routes import reason_not_ready
 START_SECONDS: Final = 0.2
 """How often the node is asked until it is ready."""
 STATUS_SECONDS: Final = 5.0
-"""How often it is asked afterwards."""
+"""How often the node is asked afterwards."""
 EXTENSION_SECONDS: Final = 30
 """How much time systemd is asked to wait for a node that is still starting."""
 

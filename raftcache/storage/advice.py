@@ -35,7 +35,10 @@ def how_to_replace(directory: str, node: str = "") -> str:
     """Return how a node can join again with the data of the others."""
     folder, _, name = directory.rpartition("/")
     if name == STANDALONE:
-        return f"Move {folder} away and start the node again: it joins with the data of the others"
+        return (
+            f"Move {folder} away and start the node again: it joins with the data of the other"
+            " nodes"
+        )
     return (
         f"While the other nodes have a leader, `{PROGRAM} replace {node or name or 'NODE'}` keeps "
         "its directory under another name and lets the node join again with their data"

@@ -1,7 +1,7 @@
 """The claim of an empty directory: a random text under which its node may join a cluster.
 
 It is on disk before anybody hears of it. So a node that is started again, before it has any other
-state, is the same one to the others. The claim is deleted when the node's log begins.
+state, is recognised by the other nodes. The claim is deleted when the node's log begins.
 """
 
 import re

@@ -66,7 +66,7 @@ def refuse_lost_state(directory: str, identity: Identity, boot_id: str) -> None:
     """Refuse a state that was in memory, or that the kernel may not have written before a crash.
 
     Raises:
-        StateLost: it is so.
+        StateLost: the state is lost, or may be.
     """
     if identity.state == "lost":
         raise lost_memory_state(directory, identity)
@@ -83,7 +83,7 @@ def refuse_lost_state(directory: str, identity: Identity, boot_id: str) -> None:
 def lost_memory_state(directory: str, identity: Identity) -> StateLost:
     """Return the error for a node whose state was in memory."""
     return StateLost(
-        f"{directory} is of {identity.node_id}#{identity.incarnation}, whose state was in "
+        f"{directory} belongs to {identity.node_id}#{identity.incarnation}, whose state was in "
         f"memory (durability `memory`) and ended with its process: the node must join again"
     )
 
@@ -109,10 +109,10 @@ def bootstrap(
     Under durability ``memory`` that is all: an identity that may be used once.
 
     With a ``seed`` the cluster begins with what that snapshot holds, at its revision; all nodes
-    must get the same one.
+    must get the same seed.
 
     Raises:
-        WrongDirectory: it is another's, or holds a log without an identity.
+        WrongDirectory: the directory belongs to another node, or holds a log without an identity.
         DirectoryLocked: a node has it open.
         StorageError: the identity can't be stored.
         CorruptRecord: the seed is damaged.
@@ -265,8 +265,8 @@ def check_owner(
     """Return the identity, if it is that of this node.
 
     Raises:
-        StateLost: there is none.
-        WrongDirectory: it is another's.
+        StateLost: there is no identity.
+        WrongDirectory: the identity belongs to another node.
     """
     try:
         identity = read_identity(files, directory)
@@ -278,8 +278,8 @@ def check_owner(
         raise _belongs_to_another(directory, identity, cluster_id, node_id)
     if incarnation not in (None, identity.incarnation):
         raise WrongDirectory(
-            f"{directory} is of {node_id}#{identity.incarnation}, and {node_id}#{incarnation} was "
-            f"asked to open it: an incarnation never takes over the state of another"
+            f"{directory} belongs to {node_id}#{identity.incarnation}, and {node_id}#{incarnation}"
+            " was asked to open it: an incarnation never takes over the state of another"
         )
     return identity
 
@@ -378,7 +378,7 @@ def lock_directory(files: Files, directory: str) -> int:
         owner = read_file(files, path, bytes_max=32).decode(errors="replace").strip()
         raise DirectoryLocked(
             f"{directory} is open in process {owner or 'unknown'}: a directory serves one node "
-            f"process. Stop that one first"
+            f"process. Stop that process first"
         ) from error
 
 
@@ -393,7 +393,7 @@ def _belongs_to_another(
     directory: str, found: Identity, cluster_id: str, node_id: str
 ) -> WrongDirectory:
     return WrongDirectory(
-        f"{directory} is of node {found.node_id}#{found.incarnation} of cluster "
+        f"{directory} belongs to node {found.node_id}#{found.incarnation} of cluster "
         f"{found.cluster_id}, and can't serve node {node_id} of cluster {cluster_id}: check the "
         f"directory in the settings, or put the directories back where they belong"
     )
@@ -435,5 +435,5 @@ def _unusable(directory: str, error: OSError) -> StorageError:
         return DiskFailed(f"{message}. Look at the disk (space, kernel log), then start again")
     return StorageError(
         f"{message}. A node's directory holds plain files that belong to the user who runs the "
-        f"node, on a file system that can be written to: put that right, then start again"
+        f"node, on a file system that can be written to: correct that, then start again"
     )

@@ -39,7 +39,8 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     node_id: str
     """As in ``n1``."""
     incarnation: int
-    """Rises each time the node joins again. A node that lost its state must not use the old one."""
+    """Rises each time the node joins again. A node that lost its state must not use its old
+    incarnation."""
     configuration: Configuration
     """The members at the cluster's first start, or when this node joined; later changes are in the
     log."""
@@ -50,7 +51,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     durability: Durability = "fsync"
     """How the log was written since it was opened last."""
     boot_id: str = ""
-    """The boot id of the kernel when it was opened last; used with ``os`` only."""
+    """The boot id of the kernel when the directory was opened last; used with ``os`` only."""
     clean: bool = True
     """Closed with everything on disk; used with ``os`` only."""
 
@@ -92,7 +93,7 @@ def decode_identity(data: bytes, path: str) -> Identity:
     """Decode the content of an identity file.
 
     Raises:
-        CorruptRecord: it is damaged.
+        CorruptRecord: the file is damaged.
         WrongDirectory: a newer version of the program wrote it.
     """
     try:
@@ -114,7 +115,7 @@ def read_identity(files: Files, directory: str) -> Identity | None:
 
     Raises:
         CorruptRecord, WrongDirectory: see :func:`decode_identity`.
-        OSError: it can't be read.
+        OSError: the file can't be read.
     """
     path = join(directory, IDENTITY_NAME)
     try:
@@ -128,7 +129,7 @@ def write_identity(files: Files, directory: str, identity: Identity) -> None:
     """Replace a directory's identity; durable on return.
 
     Raises:
-        OSError: the old one is still there, or the new one may be.
+        OSError: the old identity is still there, or the new identity may be.
     """
     replace_file(files, directory, IDENTITY_NAME, encode_identity(identity))
 

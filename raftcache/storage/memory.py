@@ -30,9 +30,10 @@ def take_identity(
     """Mark the identity of a new directory as used; return it, and the directory's lock.
 
     Raises:
-        StateLost: it has been used, or never was made; the node must join.
-        WrongDirectory: it is another's, or holds a log that would be forgotten.
-        DirectoryLocked, DiskFailed, StorageError: it can't be used.
+        StateLost: the identity has been used, or never was made; the node must join.
+        WrongDirectory: the directory belongs to another node, or holds a log that would be
+            forgotten.
+        DirectoryLocked, DiskFailed, StorageError: the directory can't be used.
     """
     with usable(directory):
         check_owner(files, directory, cluster_id, node_id, None)
@@ -41,9 +42,10 @@ def take_identity(
             identity = check_owner(files, directory, cluster_id, node_id, None)
             if identity.state == "kept":
                 raise StorageError(
-                    f"{directory} holds a log, written under durability `{identity.durability}`: "
-                    f"under `memory` it would be forgotten. Go on with `{identity.durability}`, or "
-                    f"begin an empty cluster with `{PROGRAM} up --wipe`"
+                    f"{directory} holds a log, written under durability `{identity.durability}`:"
+                    " under `memory` it would be forgotten. Continue with"
+                    f" `{identity.durability}`, or begin an empty cluster with `{PROGRAM} up"
+                    " --wipe`"
                 )
             if identity.state == "lost":
                 raise lost_memory_state(directory, identity)
@@ -58,7 +60,7 @@ def lock_for_memory(
     """Lock the directory of a node that has joined and keeps nothing there; return the lock.
 
     Raises:
-        WrongDirectory, DirectoryLocked, DiskFailed, StorageError: it can't be used.
+        WrongDirectory, DirectoryLocked, DiskFailed, StorageError: the directory can't be used.
     """
     with usable(directory):
         files.make_directory(directory)

@@ -42,7 +42,7 @@ def read_source(path: str) -> RestoreSource:
     """Identify what ``--restore`` names, without reading its data.
 
     Raises:
-        RaftCacheError: it is missing or damaged.
+        RaftCacheError: the source is missing or damaged.
     """
     with usable(path):
         if Path(path).is_dir():

@@ -1,4 +1,4 @@
-"""Makes the first snapshot of a new cluster from a saved one.
+"""Makes the first snapshot of a new cluster from a saved snapshot.
 
 The old cluster may have continued after the snapshot, and its clients may still run. Nothing that
 they know, such as a session, a revision or a fence, may get another meaning in the new cluster.
@@ -46,10 +46,11 @@ def base_revision(used_rev: int, now_us: int) -> int:
     """Return the revision at which a new cluster begins; the old one had reached ``used_rev``.
 
     This is the wall clock in microseconds, because no cluster makes a change every microsecond. If
-    the clock is behind, it is far above ``used_rev``, and still higher at a later restore.
+    the clock is behind, the revision is far above ``used_rev``, and still higher at a later
+    restore.
 
     Raises:
-        StorageError: it would be too large.
+        StorageError: the revision would be too large.
     """
     base = now_us if now_us > used_rev else used_rev + REVISION_GAP + now_us % REVISION_GAP
     if base > BASE_REVISION_MAX:

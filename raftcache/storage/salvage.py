@@ -72,7 +72,7 @@ class Findings:
     end: Position | None = None
     """The last entry that can be read; None if there is no log."""
     is_damaged: bool = True
-    """Whether its node can't start with it. Otherwise the log is complete."""
+    """Whether the node can't start with this directory. Otherwise the log is complete."""
     lacks_snapshot: bool = False
     parts: list[LogPart] = field(default_factory=list)
 

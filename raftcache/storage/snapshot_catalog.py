@@ -30,9 +30,9 @@ class SnapshotSearch:
     """The result of a search for an intact snapshot."""
 
     newest: StoredSnapshot | None = None
-    """The newest intact one, fully verified."""
+    """The newest intact snapshot, fully verified."""
     damaged: list[CorruptRecord] = field(default_factory=list)
-    """The damaged ones that are newer, newest first."""
+    """The damaged snapshots that are newer, newest first."""
 
 
 class SnapshotCatalog:
@@ -94,7 +94,7 @@ class SnapshotCatalog:
         """Find the newest intact snapshot by reading it; changes nothing.
 
         Raises:
-            WrongDirectory: one is another cluster's, or of a newer format.
+            WrongDirectory: a snapshot is another cluster's, or of a newer format.
             SnapshotFailed: one can't be read.
         """
         search = SnapshotSearch()
@@ -112,7 +112,7 @@ class SnapshotCatalog:
         """Read the whole snapshot that ends with this entry; return None if it does not exist.
 
         Raises:
-            CorruptRecord: it is damaged, and has been renamed.
+            CorruptRecord: the snapshot is damaged, and has been renamed.
             WrongDirectory, SnapshotFailed: see :meth:`find`.
         """
         term = dict(self.positions()).get(index)
@@ -150,7 +150,7 @@ class SnapshotCatalog:
 
         Returns:
             The index up to which ``Wal.release`` may free the log: the oldest kept snapshot;
-            0 while there are fewer, because the log must replace a damaged one.
+            0 while there are fewer, because the log must replace a damaged snapshot.
 
         Raises:
             SnapshotFailed: the file system refused.

@@ -30,7 +30,7 @@ class Seed(Protocol):
     meta: SnapshotMeta
 
     def slices(self) -> Iterator[bytes]:
-        """Yield its slices; the same ones at each call."""
+        """Yield the slices of the snapshot, which are the same at each call."""
 
 
 def export(reader: SnapshotBytes, path: str, files: Files = OS_FILES) -> StoredSnapshot:
@@ -65,9 +65,9 @@ def read_export(path: str, files: Files = OS_FILES) -> SnapshotReader:
     """Open an exported snapshot, of whatever cluster, once all of it has been checked.
 
     Raises:
-        CorruptRecord: it is damaged, or no snapshot.
+        CorruptRecord: the file is damaged, or not a snapshot.
         WrongDirectory: a newer version of the program wrote it.
-        SnapshotFailed: it can't be read.
+        SnapshotFailed: the file can't be read.
     """
     reader = SnapshotReader(files, path, cluster_id=None)
     try:

@@ -36,7 +36,7 @@ from .snapshot_format import (
 NEXT_SNAPSHOT_NAME: Final = "snapshot-next.tmp"
 
 SYNC_BYTES: Final = 1024 * 1024
-"""How much is written between two syncs: a long one would delay those of the log."""
+"""How much is written between two syncs: a long sync would delay the syncs of the log."""
 
 BLOCK_BYTES: Final = 256 * 1024
 """How much is read or written at a time."""
@@ -215,12 +215,12 @@ class SnapshotReader:
     Args:
         files: the file system.
         path: the file.
-        cluster_id: whose it must be; None for anybody's.
+        cluster_id: the expected cluster; None for any cluster.
 
     Raises:
-        CorruptRecord: it is damaged.
-        WrongDirectory: it is another cluster's, or of a newer format.
-        SnapshotFailed: it can't be read.
+        CorruptRecord: the file is damaged.
+        WrongDirectory: the file is another cluster's, or of a newer format.
+        SnapshotFailed: the file can't be read.
     """
 
     meta: SnapshotMeta
@@ -265,7 +265,7 @@ class SnapshotReader:
         return read_slices(self, self._header, self.path)
 
     def verify(self) -> StoredSnapshot:
-        """Read all of it and return what it is.
+        """Read the whole file, and return its description.
 
         Raises:
             CorruptRecord: a byte is not as it was written.
@@ -281,7 +281,7 @@ class SnapshotReader:
         header = decode_snapshot_header(self.raw_read(0, HEADER_BYTES_MAX), self.path)
         if cluster_id not in (None, header.cluster_id):
             raise WrongDirectory(
-                f"{self.path} is of cluster {header.cluster_id}, not of {cluster_id}: "
+                f"{self.path} belongs to cluster {header.cluster_id}, not to {cluster_id}: "
                 f"put the file back where it came from"
             )
         end = max(header.length, self.size_bytes - TRAILER_BYTES)

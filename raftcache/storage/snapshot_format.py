@@ -63,7 +63,7 @@ class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
     """The log position, configuration and revision of a snapshot (Figure 13)."""
 
     last_included_index: Index
-    """The snapshot replaces all entries up to and including this one; at least 1."""
+    """The snapshot replaces all entries up to and including this index; at least 1."""
     last_included_term: Term
     """That entry's term."""
     configuration: Configuration
@@ -104,7 +104,7 @@ def decode_snapshot_header(data: bytes, path: str) -> SnapshotHeader:
     """Decode a snapshot's header from the first bytes of a file.
 
     Raises:
-        CorruptRecord: it is damaged, or no snapshot.
+        CorruptRecord: the file is damaged, or not a snapshot.
         WrongDirectory: a newer version of the program wrote it.
     """
     if is_rdb(data):

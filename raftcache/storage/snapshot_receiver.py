@@ -37,7 +37,8 @@ class SnapshotReceiver(SnapshotOutput):
         last_included_term: likewise.
         size_bytes: the announced length of the file.
         check: the announced ``StoredSnapshot.check``. Another node's file of the same position has
-            other bytes. If the receiver continued with those, only the final check would find it.
+            other bytes. If the receiver continued with those bytes, only the final check would find
+            the mismatch.
 
     Raises:
         MalformedFrames: the announcement makes no sense.
@@ -95,7 +96,7 @@ class SnapshotReceiver(SnapshotOutput):
 
         Raises:
             CorruptRecord: the file is damaged; :meth:`abort` it and begin again.
-            WrongDirectory: it is another cluster's, or of a newer format.
+            WrongDirectory: the file is another cluster's, or of a newer format.
             SnapshotFailed: the file system refused.
         """
         assert self.complete, "only a complete snapshot is verified"
@@ -105,7 +106,9 @@ class SnapshotReceiver(SnapshotOutput):
             stored = reader.verify()
         meta = stored.meta
         if (meta.last_included_index, meta.last_included_term) != self.position:
-            raise bad_snapshot(self._path, 0, "it is not of the position that was announced")
+            raise bad_snapshot(
+                self._path, 0, "its log position differs from the announced position"
+            )
         if (stored.size_bytes, stored.check) != (self.size_bytes, self.check):
             raise bad_snapshot(self._path, 0, "it is not the file that was announced")
         self._stored = stored

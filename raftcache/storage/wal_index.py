@@ -29,7 +29,7 @@ class SegmentSummary:
     """One segment of the log."""
 
     segment: int
-    """Its number."""
+    """The number of the segment."""
     used_bytes: int = 0
     """The size of its file; 0 for the segment that is written to."""
     last_index: Index = 0
@@ -48,7 +48,7 @@ class WalIndex:
     freed: int = 0
     """The highest ``freed`` of the batches."""
     segments: list[SegmentSummary] = field(default_factory=list)
-    """Oldest first; the last one is written to."""
+    """Oldest first; the last segment is written to."""
 
     def find_problem(self, batches: list[WalBatch]) -> str:
         """Return why these batches can't come next, or an empty string."""
@@ -58,7 +58,7 @@ class WalIndex:
         for batch in batches:
             if batch.hard_state is not None:
                 if batch.hard_state.current_term < term:
-                    return "the term falls"
+                    return "the term decreases"
                 term = batch.hard_state.current_term
             if batch.base is not None:
                 if batch.base[0] < max(base, 1):

@@ -145,7 +145,9 @@ def _check_torn_payload(scan: SegmentScan, frame: FrameHeader, data_end: int) ->
     """Accept a last frame of which parts were never written; refuse one that was changed."""
     end = scan.position + frame_bytes(frame.length)
     if data_end > end:
-        raise damaged(scan.path, scan.position, "a frame's checksum is wrong and others follow it")
+        raise damaged(
+            scan.path, scan.position, "a frame's checksum is wrong and other frames follow it"
+        )
     if not looks_unwritten(scan.data[scan.position : end], scan.fill):
         raise damaged(scan.path, scan.position, "the checksum of the last frame is wrong")
 

@@ -100,7 +100,7 @@ class StateMachine:
     ) -> "StateMachine":
         """Return the machine whose state after the entry at ``last_applied`` was ``keyspace``.
 
-        ``digests`` are those after the last entries; the last one is the keyspace's own.
+        ``digests`` are the digests after the last entries; the last one is the keyspace's own.
         """
         assert digests[-1] == keyspace.digest(), "the last digest is the state's"
         machine = cls(limits, keyspace)
@@ -350,7 +350,7 @@ class StateMachine:
     def _expire_due(self) -> None:
         """Remove the transactions, sessions and keys that are due, the earliest first.
 
-        Those that exceed the maximum of one entry stay, and can be read, until the next one.
+        Items that exceed the maximum of one entry stay, and can be read, until the next entry.
         """
         keyspace = self.keyspace
         keyspace.transactions.expire(keyspace.time_ms)

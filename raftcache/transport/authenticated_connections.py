@@ -1,4 +1,4 @@
-"""Knows whose connections are open, and limits those of strangers.
+"""Knows whose connections are open, and limits unauthenticated connections.
 
 libzmq reports a new connection by its file descriptor, but neither the end of its handshake nor its
 key. The first message of a connection has both its descriptor and its key. Until then it counts as
@@ -56,7 +56,7 @@ class _Handshake(NamedTuple):
 class AuthenticatedConnections(ConnectionLimit):
     """Limits the connections of a listening socket that requires credentials.
 
-    ``connections_max`` is the limit for authenticated ones.
+    ``connections_max`` is the limit for authenticated connections.
     """
 
     def __init__(
@@ -93,7 +93,8 @@ class AuthenticatedConnections(ConnectionLimit):
     def enforce(self) -> None:
         """Close what exceeds the limits: the oldest unauthenticated connections, the newest others.
 
-        Clients soon know the cluster's key, which strangers don't, so the oldest ones are theirs.
+        Clients soon know the cluster's key, which strangers don't, so the oldest unauthenticated
+        connections belong to strangers.
         """
         self.update()
         self._rejected_connections.release()

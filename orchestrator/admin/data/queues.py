@@ -36,7 +36,7 @@ class QueueAdmin:
         return self._read(self._store.failed(limit, self._client.seconds))
 
     def describe(self, ids: list[int]) -> Iterator[FailedRecord]:
-        """Yield those of these failed jobs that still exist."""
+        """Yield the given failed jobs, except jobs that no longer exist."""
         for start in range(0, len(ids), JOBS_AT_ONCE):
             part = ids[start : start + JOBS_AT_ONCE]
             yield from self._read(self._store.describe(part, self._client.seconds))
@@ -58,7 +58,7 @@ class QueueAdmin:
                 yield from self._change_failed(session, action, ids[start : start + JOBS_AT_ONCE])
 
     def _change_failed(self, session: Session, action: str, ids: list[int]) -> Iterator[int]:
-        """Change all jobs at once. If one has not failed, or they are too many, do it in halves."""
+        """Change all jobs at once. Split the list if it is too long, or a job has not failed."""
         change = self._store.retry if action == "retry" else self._store.discard
         try:
             is_done = self._run(session, change(*ids))
@@ -99,5 +99,5 @@ class QueueAdmin:
                 raise
             raise OutcomeUnknown(
                 "the cluster has stopped answering: some jobs may have been changed",
-                hint="the same command changes the others, when the cluster answers again",
+                hint="the same command changes the remaining jobs, when the cluster answers again",
             ) from error

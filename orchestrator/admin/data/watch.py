@@ -89,7 +89,7 @@ class WatchStream:
         self._cluster_id = self._cluster_id or cluster_id
         if cluster_id and cluster_id != self._cluster_id:
             raise CheckFailed(
-                "compacted: a new cluster has replaced the one that was watched, so changes may "
+                "compacted: a new cluster has replaced the watched cluster, so changes may "
                 "have been missed",
                 hint=f"{PROGRAM} keys --values   shows the present values; then watch again",
             )

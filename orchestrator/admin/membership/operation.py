@@ -83,8 +83,8 @@ class Operation(ABC):
             names = self.view.select(self.state, texts)
         if len(names) == len(self.before):
             raise UsageError(
-                "a cluster has at least one node: the last can't be removed",
-                hint=f"{PROGRAM} down --wipe   ends it and deletes its data",
+                "a cluster has at least one node: the last node can't be removed",
+                hint=f"{PROGRAM} down --wipe   stops the cluster and deletes its data",
             )
         self.carry_out(self._plan_removal(names, f"remove {','.join(names)}"))
 

@@ -59,8 +59,9 @@ class MembershipRequests:
         It is repeated while another is under way.
 
         Raises:
-            UsageError: the cluster refused it; nothing was changed.
-            Unfinished: it was not committed in time, but may be later. Repeating it is safe.
+            UsageError: the cluster refused the change; nothing was changed.
+            Unfinished: the change was not committed in time, but may be later. Repeating it is
+                safe.
         """
         spec = RequestSpec(fields["op"], fields, Kind.MUTATION, dict)
         why = "no node took the request"

@@ -13,7 +13,7 @@ from ..cluster import ClusterInfo
 
 TOPICS = (b"raft",)
 HOLD_MS = 200.0
-"""Delay of events, so that earlier ones of other nodes can be sorted before them."""
+"""Delay of events, so that earlier events of other nodes can be sorted before them."""
 LOST_SECONDS = 2.0
 """After this time without a connection, no node can be reached."""
 EXPLAIN_SECONDS = 10.0
@@ -24,7 +24,7 @@ _POLL_MS = 10
 
 
 class EventQueue:
-    """Sorts events by time, since those of different nodes arrive slightly out of order.
+    """Sorts events by time, since the events of different nodes arrive slightly out of order.
 
     ``times`` converts the times of nodes on other hosts.
     """

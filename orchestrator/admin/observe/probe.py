@@ -187,7 +187,7 @@ def _send(to: "zmq.Socket[bytes]", body: bytes) -> bool:
 
 
 def _receive(from_socket: "zmq.Socket[bytes]", number: object) -> Reply | None:
-    """Receive a message; return it if it is the reply to this request, not to an earlier one."""
+    """Receive a message; return it if it answers this request, not an earlier request."""
     frames = from_socket.recv_multipart(zmq.NOBLOCK)
     try:
         reply = _decode(frames[-1])

@@ -62,7 +62,7 @@ class RemoteAccess:
         return 0.0 if self._found is None else self._found.link_seconds
 
     def load(self) -> ClusterInfo:
-        """Ask the nodes for the members; if none answers, return the last known ones.
+        """Ask the nodes for the members; if none answers, return the last known members.
 
         Raises:
             NoCluster: no node has ever answered.

@@ -123,7 +123,7 @@ def _require_one_cluster(statuses: Mapping[str, Status]) -> None:
     if len(places) > 1:
         where = " and ".join(sorted(map(shown, places.values())))
         raise UsageError(
-            f"{where} belong to different clusters; name the nodes of one",
+            f"{where} belong to different clusters; name the nodes of one cluster",
             hint="to move a node to another cluster, stop it, delete its data directory, and start "
             "it with --join",
         )

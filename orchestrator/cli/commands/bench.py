@@ -89,8 +89,8 @@ def run_bench(call: CommandCall) -> None:
 
     The baseline is a server that only replies, under the same load. Without options, several loads
     are measured, in less than a minute. The running cluster is used, and the keys that were written
-    (`bench:...`) are deleted; if none runs, a temporary one is started. The load `cache` evicts
-    keys, so it always gets a temporary cluster.
+    (`bench:...`) are deleted; if no cluster runs, a temporary cluster is started. The load `cache`
+    evicts keys, so it always gets a temporary cluster.
 
     Examples:
         bin/cluster bench
@@ -154,7 +154,9 @@ def _site(call: CommandCall) -> Iterator[Site]:
     with site(call.paths_if_any) as where:
         if where.own:
             others = f", not that of {ENDPOINTS}" if read_variable(ENDPOINTS) else ""
-            call.console.note(f"no cluster is running here: a temporary one is measured{others}")
+            call.console.note(
+                f"no cluster is running here: a temporary cluster is measured{others}"
+            )
         yield where
 
 

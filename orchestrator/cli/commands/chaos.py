@@ -45,11 +45,11 @@ def run_chaos(call: CommandCall) -> int:
     """Run a scenario of faults against a temporary cluster, while clients record every reply.
 
     Afterwards all faults are undone, and the recorded operations are checked: no acknowledged write
-    may be lost, and all operations must be linearizable. The results are kept in runs/. However it
-    ends, all faults are undone and the cluster is stopped. Exit codes: 0 no guarantee was violated;
-    1 one was violated, the cluster did not recover, or an expectation of the scenario was missed;
-    2 undecided, for example because no fault could be injected; 64 there is no such scenario;
-    78 the file has mistakes.
+    may be lost, and all operations must be linearizable. The results are kept in runs/. However the
+    run ends, all faults are undone and the cluster is stopped. Exit codes: 0 no guarantee was
+    violated; 1 a guarantee was violated, the cluster did not recover, or an expectation of the
+    scenario was missed; 2 undecided, for example because no fault could be injected; 64 there is no
+    such scenario; 78 the file has mistakes.
 
     Examples:
         bin/cluster chaos list
@@ -65,7 +65,7 @@ def run_chaos(call: CommandCall) -> int:
             raise UsageError(f"`chaos list` takes no '{options.scenario[:40]}'")
         return _list(call)
     if options.scenario is None:
-        raise UsageError("which scenario?", hint=f"{PROGRAM} chaos list   lists them")
+        raise UsageError("which scenario?", hint=f"{PROGRAM} chaos list   lists the scenarios")
     file = find(options.scenario)
     scenario = read_scenario(file)
     if options.what == "show":

@@ -28,7 +28,8 @@ def recognise(path: Path) -> Literal["spec", "history"]:
     """Return whether a file is a cluster.yaml or a recorded history.
 
     Raises:
-        BadConfiguration: it is a file of a node, or not text. The message says what reads it.
+        BadConfiguration: the file belongs to a node, or is not text. The message says what reads
+            it.
     """
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
@@ -50,7 +51,7 @@ def recognise(path: Path) -> Literal["spec", "history"]:
         )
     if b"\0" in head and encoding_of(head) == "utf-8-sig":
         raise BadConfiguration(
-            f"{path} is no text: neither a cluster.yaml nor a recorded history",
+            f"{path} is not text: neither a cluster.yaml nor a recorded history",
             hint=f"{PROGRAM} check   without a file checks the cluster.yaml of this folder",
         )
     first, _, _ = head.partition(b"\n")
@@ -161,7 +162,7 @@ def write_cluster_file(folder: Path, *, force: bool = False, plaintext: bool = F
     """Write the file and return its path.
 
     Raises:
-        BadConfiguration: there is one, or the folder is not writable.
+        BadConfiguration: the file exists, or the folder is not writable.
     """
     path = folder / FILE_NAME
     text = example(plaintext=plaintext)

@@ -45,7 +45,7 @@ def run_credentials_create(call: CommandCall) -> None:
     _FOLDER,
     argument("name", metavar="NAME", help="the name of the client or the node"),
     argument("--role", choices=_ROLES, help="what the client may do (default: write)"),
-    switch("--node", help="create it for a node, not for a client"),
+    switch("--node", help="create the credential for a node, not for a client"),
 )
 def run_credentials_add(call: CommandCall) -> None:
     """Create a credential for a client or for another node.
@@ -72,7 +72,7 @@ def run_credentials_add(call: CommandCall) -> None:
 
 
 _DONE = {
-    "added": "{name} has a new credential; the old one is valid, too",
+    "added": "{name} has a new credential; the old credential is valid, too",
     "used": "the nodes use the new key from their next start; clients accept both",
     "removed": "the old credential of {name} is not valid any more",
 }
@@ -90,7 +90,9 @@ _REFUSED = "copy trusted.json to all nodes: they refuse the credential within a 
 
 @command(
     _FOLDER,
-    argument("name", metavar="NAME", help="a client or a node; cluster: that of all nodes"),
+    argument(
+        "name", metavar="NAME", help="a client or a node; cluster: the key that all nodes share"
+    ),
     switch("--next", dest="proceed", help="take the next step"),
 )
 def run_credentials_replace(call: CommandCall) -> None:
@@ -129,7 +131,8 @@ def run_credentials_replace(call: CommandCall) -> None:
 def run_credentials_revoke(call: CommandCall) -> None:
     """Make a credential invalid, and delete its file.
 
-    A node closes the connections that use it within a second after it has the new `trusted.json`.
+    A node closes the connections that use the credential within a second of receiving the new
+    `trusted.json`.
 
     Examples:
         bin/cluster credentials revoke keys web

@@ -46,7 +46,7 @@ def _integer(least: int, allowed: str) -> Callable[[str], int]:
 def _ttl_ms(text: str) -> int:
     milliseconds = parse_duration_ms(text)
     if milliseconds < 1:
-        raise ValueError("a key lives for a millisecond at least")
+        raise ValueError("a time to live must be at least a millisecond")
     return milliseconds
 
 
@@ -55,7 +55,7 @@ def _ttl_or_never(text: str) -> int | None:
 
 
 _KEY = argument("key", metavar="KEY")
-_VALUE = argument("value", metavar="VALUE", help="- reads it from standard input")
+_VALUE = argument("value", metavar="VALUE", help="- reads the value from standard input")
 _IF_REV = argument(
     "--if-rev",
     type=_integer(0, "from 0"),
@@ -213,7 +213,7 @@ def _stdin() -> bytes:
 def run_delete(call: CommandCall) -> int:
     """Delete a key, or all keys with a prefix.
 
-    Exit code 1 if there was none.
+    Exit code 1 if no key was found.
 
     Examples:
         bin/cluster delete greeting
@@ -222,7 +222,7 @@ def run_delete(call: CommandCall) -> int:
     """
     options = call.options
     if (options.key is None) == (options.prefix is None):
-        raise UsageError("a KEY, or a --prefix: one of the two")
+        raise UsageError("give either a KEY or a --prefix")
     if options.prefix is not None:
         return _delete_prefix(call)
     key = _non_empty(options.key)
@@ -241,7 +241,9 @@ def _delete_prefix(call: CommandCall) -> int:
     if options.if_rev is not None:
         raise UsageError("--if-rev is for a single key")
     if not options.prefix:
-        raise UsageError("--prefix has at least 1 byte", hint=f"{PROGRAM} up --wipe   empties all")
+        raise UsageError(
+            "--prefix has at least 1 byte", hint=f"{PROGRAM} up --wipe   deletes all data"
+        )
 
     def on_interrupted(count: int) -> None:
         call.console.note(f"{count:,} keys were deleted before the following error")
@@ -275,7 +277,12 @@ def run_ttl(call: CommandCall) -> int:
 
 @command(
     _KEY,
-    argument("ttl", type=_ttl_or_never, metavar="30s", help="from now on; never: it stays"),
+    argument(
+        "ttl",
+        type=_ttl_or_never,
+        metavar="30s",
+        help="time to live from now; never: the key does not expire",
+    ),
     FENCE,
     _TIMEOUT,
 )
@@ -321,7 +328,7 @@ def run_incr(call: CommandCall) -> None:
     Examples:
         bin/cluster incr hits
         bin/cluster incr stock -3
-        bin/cluster incr visits --ttl 1h   # counts for an hour from the first one
+        bin/cluster incr visits --ttl 1h   # counts for an hour from the first visit
     """
     operation = Incr(_non_empty(call.options.key), call.options.by, _ttl_seconds(call))
     with _client(call) as client:
@@ -334,7 +341,7 @@ def run_incr(call: CommandCall) -> None:
 def run_append(call: CommandCall) -> None:
     """Write bytes at the end of a value, and print its new length.
 
-    A missing key counts as empty. An existing one keeps its time to live.
+    A missing key counts as empty. An existing key keeps its time to live.
 
     Examples:
         bin/cluster append greeting ', world'
@@ -445,7 +452,7 @@ def _for_json(item: Mapping[str, Any]) -> dict[str, Any]:
         "--from-rev",
         type=_integer(0, "from 0"),
         metavar="N",
-        help="first revision, which may be in the past (default: the next one)",
+        help="first revision, which may be in the past (default: the next revision)",
     ),
     switch("--prev", help="print the previous values, too"),
     argument("-n", "--count", type=_integer(1, "from 1"), metavar="N", help="end after N changes"),
@@ -455,9 +462,10 @@ def run_watch(call: CommandCall) -> None:
     """Print every change of a key, of all keys with a prefix, or of all keys.
 
     A line has the revision, what happened (set, delete, expire or evict), the key and the value. If
-    its node fails, the watch continues at another node, and no change is missed or repeated. If no
-    node answers, it says why on standard error, and continues as soon as one does. If the wanted
-    changes are no longer kept, it ends with exit code 1.
+    the connected node fails, the watch continues at another node, and no change is missed or
+    repeated. If no node answers, the command says why on standard error, and continues as soon as a
+    node answers. If the requested changes are no longer in the history, the command ends with exit
+    code 1.
 
     Examples:
         bin/cluster watch greeting
@@ -470,7 +478,7 @@ def run_watch(call: CommandCall) -> None:
     options = call.options
     console = call.console
     if options.key is not None and options.prefix is not None:
-        raise UsageError("a KEY, or a --prefix: one of the two")
+        raise UsageError("give either a KEY or a --prefix")
     key = None if options.key is None else _non_empty(options.key)
     prefix = os.fsencode(options.prefix or "")
     cursor = Cursor(

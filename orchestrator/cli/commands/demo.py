@@ -38,10 +38,10 @@ def run_demo(call: CommandCall) -> int:
 
     Start three nodes in a temporary folder, let clients write, kill the leader with SIGKILL, print
     the election as it happens, start the old leader again, and report how many writes were
-    acknowledged, lost or unknown, and for how long none succeeded. Takes about 10 s and touches no
-    other cluster. A lesson instead runs the code of the nodes in the simulator, always in the same
-    way, and explains each step with the logs of all nodes; its report is kept in runs/. Exit code 1
-    if an acknowledged write is lost or another check fails, as it does with --break.
+    acknowledged, lost or unknown, and for how long no write succeeded. Takes about 10 s and touches
+    no other cluster. A lesson instead runs the code of the nodes in the simulator, always in the
+    same way, and explains each step with the logs of all nodes; its report is kept in runs/. Exit
+    code 1 if an acknowledged write is lost or another check fails, as it does with --break.
 
     Examples:
         bin/cluster demo

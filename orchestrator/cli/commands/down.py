@@ -21,22 +21,24 @@ from ..console import Console
     argument("--run", metavar="RUN", help="stop the cluster that `ps --all` lists as RUN"),
 )
 def run_down(call: CommandCall) -> int:
-    """Stop the cluster, and check that no process, port or socket of it is left.
+    """Stop the cluster, and check that no process, port or socket is left.
 
     Exit code 1 if anything is left. The data is kept.
 
     Examples:
         bin/cluster down
         bin/cluster down --wipe      # delete the data and logs, too
-        bin/cluster down --run RUN   # one of those that `ps --all` lists
+        bin/cluster down --run RUN   # a cluster that `ps --all` lists
     """
     if call.options.run is not None:
         if call.options.wipe:
-            raise UsageError("--run only ends a cluster; --wipe deletes the one of this folder")
+            raise UsageError("--run only ends a cluster; --wipe deletes the cluster of this folder")
         return report_stop(call.console, stop_run(call.options.run))
     paths = _cluster_without_file(call) or call.paths
     if stop_loses_data(paths):
-        call.console.note("warning: durability: memory keeps nothing: all data goes with the nodes")
+        call.console.note(
+            "warning: durability: memory keeps nothing: all data is lost when the nodes stop"
+        )
     return report_stop(call.console, stop_cluster(paths, wipe=call.options.wipe))
 
 

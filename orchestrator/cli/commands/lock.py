@@ -79,16 +79,16 @@ def run_lock(call: CommandCall) -> int:
 
     One process holds the lock at a time. Other processes wait in the order of their requests. The
     exit code is that of the command. RAFTCACHE_FENCE_KEY and RAFTCACHE_FENCE_CREATE_REV tell the
-    command the fence of its lock: a write with this fence, such as `set --fence`, is refused once
-    the lock is released or lost. If the cluster does not answer for two thirds of --ttl, a warning
-    is printed. If the lock is lost, or a signal ends `lock`, the command and all processes that it
-    has started get SIGTERM, and SIGKILL if they still run 10 s later (5 s after a loss); only then
-    is the lock released. Ctrl-C is left to the command. Processes that a command leaves running
-    when it ends by itself continue without the lock.
+    command the fencing token of its lock: a write with this token, such as `set --fence`, is
+    refused once the lock is released or lost. If the cluster does not answer for two thirds of
+    --ttl, a warning is printed. If the lock is lost, or a signal ends `lock`, the command and all
+    processes that it has started get SIGTERM, and SIGKILL if they still run 10 s later (5 s after a
+    loss); only then is the lock released. Ctrl-C is left to the command. Processes that a command
+    leaves running when it ends by itself continue without the lock.
 
     Examples:
         bin/cluster lock nightly -- ./backup.sh
-        bin/cluster lock nightly --wait 10s -- ./backup.sh   # 75: it is held
+        bin/cluster lock nightly --wait 10s -- ./backup.sh   # 75 on timeout
         bin/cluster lock deploy --ttl 60s --delay 10s -- make deploy
     """
     options = call.options
@@ -137,12 +137,13 @@ def run_lock(call: CommandCall) -> int:
 
 
 def _check_cluster(client: Client[bytes], state: ClusterInfo) -> None:
-    """Check that this cluster answers: another one may use its ports while it is down."""
+    """Check that this cluster answers: another cluster may use its ports while it is down."""
     answered = Status.of(client.status()).cluster_id
     if answered != state.cluster_id:
         raise NoCluster(
-            "another cluster answers at this one's ports",
-            hint=f"{PROGRAM} up   needs these ports; others: `base_port` in cluster.yaml",
+            "another cluster answers at this cluster's ports",
+            hint=f"{PROGRAM} up   needs these ports; for other ports, set `base_port` in"
+            " cluster.yaml",
         )
 
 

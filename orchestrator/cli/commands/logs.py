@@ -36,7 +36,7 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
         type=number(0, 10**9),
         default=20,
         metavar="N",
-        help="number of lines of each (default: 20)",
+        help="number of lines of each log (default: 20)",
     ),
 )
 def run_logs(call: CommandCall) -> None:
@@ -116,8 +116,9 @@ _INDENT = " " * 14
 def run_events(call: CommandCall) -> None:
     """Print what the nodes do as it happens: elections, votes and their reasons, and faults.
 
-    Past events are not kept: run it in one terminal, and a fault in another. If no node can be
-    reached, it says why on standard error, and continues as soon as one can be.
+    Past events are not kept: run this command in one terminal, and inject a fault in another. If no
+    node can be reached, the command says why on standard error, and continues as soon as a node
+    answers.
 
     Examples:
         bin/cluster events -f

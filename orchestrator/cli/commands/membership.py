@@ -36,14 +36,14 @@ _TIMEOUT = argument(
 @command(
     argument("node", nargs="?", metavar="NAME", help="the same as --name"),
     argument(
-        "--name", default="", metavar="n4", help="name of the node (default: the next free one)"
+        "--name", default="", metavar="n4", help="name of the node (default: the next free name)"
     ),
     argument(
         "--address",
         type=parse_endpoint,
         metavar="HOST[:PORT]",
-        help="with --endpoints: where the node takes clients (default port: 7400); other nodes "
-        "reach it at PORT + 100",
+        help="with --endpoints: where the node listens for clients (default port: 7400); other"
+        " nodes reach it at PORT + 100",
     ),
     argument(
         "--peer-port",
@@ -56,11 +56,11 @@ _TIMEOUT = argument(
 def run_add(call: CommandCall) -> None:
     """Add a node with the next free name and ports.
 
-    It copies the data first, without a vote; once it has caught up it becomes a voter, and `add`
+    The node first copies the data as a learner; once it has caught up it becomes a voter, and `add`
     returns. The cluster serves requests meanwhile. A node that can't start is removed again. If
-    `add` is interrupted, the next command completes or undoes it.
+    `add` is interrupted, the next command completes or undoes the change.
 
-    With --endpoints, a node is admitted that runs on any host, and no process is started. It
+    With --endpoints, a node is admitted that runs on any host, and no process is started. The node
     becomes a voter once it runs and has caught up.
 
     Examples:
@@ -79,7 +79,7 @@ def run_add(call: CommandCall) -> None:
         example = f"{PROGRAM} add n4 --address n4.example"
         raise UsageError("a NAME and its --address are needed", hint=example)
     elif options.peer_port is not None:
-        raise UsageError("--peer-port is for nodes of this host; others use PORT + 100")
+        raise UsageError("--peer-port is for nodes of this host; other nodes use PORT + 100")
     new = NewNode(name, options.address or "", options.peer_port)
     with _reported(call, _begin(call, "add")) as operation:
         operation.add(new, options.timeout)
@@ -122,7 +122,7 @@ def run_remove(call: CommandCall) -> None:
 def run_replace(call: CommandCall) -> None:
     """Re-create nodes whose data is damaged or lost.
 
-    A node's directory is set aside; the node starts with an empty one, copies the data from the
+    A node's directory is renamed; the node starts with an empty directory, copies the data from the
     other nodes, and then becomes a voter again. Several nodes are replaced one after the other. As
     many other nodes as make up a quorum must be running.
 
@@ -240,11 +240,13 @@ def _summary(outcomes: list[Outcome]) -> str:
 
 
 @command(
-    argument("nodes", nargs="*", metavar="NODES", help=f"the next leader is one of these: {HELP}"),
+    argument(
+        "nodes", nargs="*", metavar="NODES", help=f"the next leader is one of these nodes: {HELP}"
+    ),
     request_timeout(),
 )
 def run_transfer(call: CommandCall) -> None:
-    """Transfer the leadership to another node, by default to the one with the most complete log.
+    """Transfer the leadership to another node, by default to the node with the most complete log.
 
     This takes a few milliseconds, and no write fails. Prints who led, who leads, and how long it
     took.

@@ -26,7 +26,7 @@ def probability(text: str) -> float:
     found = re.fullmatch(r"([0-9]{1,3}(?:\.[0-9]{1,9})?|\.[0-9]{1,9}) ?(%?)", text, re.ASCII)
     value = float(found[1]) / (100 if found[2] else 1) if found else 2.0
     if value > 1:
-        raise ValueError(f"'{text}' is no chance; use 0 to 1, or 10%")
+        raise ValueError(f"'{text}' is not a probability; use 0 to 1, or 10%")
     return value
 
 
@@ -75,17 +75,17 @@ def run_partition(call: CommandCall) -> None:
 @command(
     NODES,
     exclusive(
-        switch("--in", dest="only_in", help="cut only what they receive"),
-        switch("--out", dest="only_out", help="cut only what they send"),
+        switch("--in", dest="only_in", help="cut only incoming messages"),
+        switch("--out", dest="only_out", help="cut only outgoing messages"),
     ),
     DURATION,
     NO_WAIT,
 )
 def run_isolate(call: CommandCall) -> None:
-    """Cut the links between each of these nodes and all others.
+    """Cut the links between each of these nodes and all other nodes.
 
-    Their processes go on, and clients still reach them. They are also cut off from nodes that are
-    added later.
+    Their processes keep running, and clients still reach them. They are also cut off from nodes
+    that are added later.
 
     Examples:
         bin/cluster isolate leader --for 3s
@@ -109,7 +109,7 @@ def run_isolate(call: CommandCall) -> None:
         "--drop",
         type=probability,
         metavar="0.1",
-        help="fraction of messages to lose; 1 cuts the link",
+        help="fraction of messages to drop; 1 cuts the link",
     ),
     argument(
         "--delay", dest="delay_ms", type=_delay_ms, metavar="20ms", help="delay of each message"
@@ -130,7 +130,7 @@ def run_isolate(call: CommandCall) -> None:
         metavar="0.1",
         help="fraction of messages to deliver out of order",
     ),
-    argument("--bandwidth", type=_bandwidth, metavar="1MiB", help="maximum per second"),
+    argument("--bandwidth", type=_bandwidth, metavar="1MiB", help="maximum bytes per second"),
     argument(
         "--type", dest="types", type=_kinds, metavar="KIND,...", help="only messages of these types"
     ),
@@ -139,14 +139,14 @@ def run_isolate(call: CommandCall) -> None:
     NO_WAIT,
 )
 def run_link(call: CommandCall) -> None:
-    """Lose, delay, duplicate, reorder or slow down the messages between nodes.
+    """Drop, delay, duplicate, reorder or slow down the messages between nodes.
 
     This applies to both directions, unless --one-way is given. For the same link, a later command
-    replaces an earlier one, with --for only for that time. With --type, other messages keep their
-    earlier fault, unless that was a cut. Without arguments, list all faults. KIND is a message type
-    such as AppendEntries or RequestVote; an unknown one is answered with a list of all. `all`
-    includes nodes that are added later. One end can be `clients`: then requests and replies are
-    lost, delayed or slowed down.
+    replaces the earlier fault, with --for only for that time. With --type, other messages keep
+    their earlier fault, unless that was a cut. Without arguments, list all faults. KIND is a
+    message type such as AppendEntries or RequestVote; the error for an unknown type lists all
+    types. `all` includes nodes that are added later. One end can be `clients`: then requests and
+    replies are lost, delayed or slowed down.
 
     Examples:
         bin/cluster link n1 n2 --drop 0.1
@@ -169,7 +169,7 @@ def run_link(call: CommandCall) -> None:
     if rule.does_nothing:
         raise UsageError(
             "which fault? --drop, --delay, --jitter, --duplicate, --reorder or\n"
-            "--bandwidth; `heal` removes it",
+            "--bandwidth; `heal` removes faults",
             hint=f"{PROGRAM} link {shlex.join(options.ends)} --drop 0.1",
         )
     seen = control.read_links(call.paths, options.ends)

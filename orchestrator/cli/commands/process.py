@@ -32,12 +32,12 @@ from ..console import Console
 from ..differences import describe_comparison, list_processes
 from ..status_table import view_as_json
 
-_NONE_IS_DOWN = "nothing to do: none of these is down"
+_NONE_IS_DOWN = "nothing to do: none of these nodes is down"
 _PROCESSES = f"{HELP}; or gateway"
 NODES = argument("nodes", nargs="+", metavar="NODES", help=HELP)
 PROCESSES = argument("nodes", nargs="+", metavar="NODES", help=_PROCESSES)
 DURATION = argument(
-    "--for", dest="duration", type=to_seconds, metavar="5s", help="undo it after this time"
+    "--for", dest="duration", type=to_seconds, metavar="5s", help="undo the fault after this time"
 )
 NO_WAIT = switch("--no-wait", help="do not wait for the next leader")
 
@@ -78,8 +78,8 @@ def run_pause(call: CommandCall) -> None:
     """Suspend nodes or the gateway with SIGSTOP.
 
     They keep their connections but do not answer, as on a host that swaps. The other nodes notice
-    it only by the election timeout, so a new leader takes longer than after `kill`. `resume`
-    continues them.
+    the pause only by the election timeout, so a new leader takes longer than after `kill`. `resume`
+    continues the paused processes.
 
     Examples:
         bin/cluster pause leader
@@ -234,7 +234,7 @@ def run_resume(call: CommandCall) -> None:
 
 def _report_resumed(call: CommandCall, resumed: list[str]) -> None:
     call.console.say(
-        f"resumed {list_processes(resumed)}" if resumed else "none of these was paused"
+        f"resumed {list_processes(resumed)}" if resumed else "none of these nodes was paused"
     )
     if without_gateway(resumed):
         warn(call.console, current_view(call.cluster, call.cluster.load()).obstacle())

@@ -59,9 +59,9 @@ _NO_EXCEPTION = "none: its workers have ended, or have released it"
         "--limit",
         type=number(1, INT64_MAX),
         metavar="N",
-        help=f"the most failed jobs to list (default: {_ROWS}; with --json, all)",
+        help=f"maximum number of failed jobs to list (default: {_ROWS}; with --json, all)",
     ),
-    switch("--yes", help="discard, clear: do not ask"),
+    switch("--yes", help="discard, clear: do not ask for confirmation"),
     FENCE,
     request_timeout(),
 )
@@ -86,7 +86,7 @@ def run_queue(call: CommandCall) -> int:
     options = call.options
     namespace = os.fsencode(options.namespace)
     if options.action == "clear" and options.ids:
-        raise UsageError("`clear` deletes all jobs, and takes no ID: `discard` deletes failed ones")
+        raise UsageError("`clear` deletes all jobs, and takes no ID: `discard` deletes failed jobs")
     if options.action and options.limit:
         raise UsageError("--limit is only for lists: give the IDs of the jobs instead")
     if options.name is None:
@@ -116,7 +116,7 @@ def _show_listed(call: CommandCall) -> int:
     """Show what `queue` lists under a name that no work queue of the given namespace has."""
     options = call.options
     name = options.name
-    hints = [f"{PROGRAM} queue   lists them"]
+    hints = [f"{PROGRAM} queue   lists the queues"]
     if not options.namespace:
         steps = topics.queues(os.fsencode(name))
         report: topics.Queues = collect(call, "queues", steps)
@@ -201,7 +201,7 @@ def _list_failed(call: CommandCall, admin: QueueAdmin) -> int:
         console.say(summary)
         if (options.name + options.namespace).isprintable():
             start = queue_command(options.name, options.namespace)
-            hint = f"{start} retry   lets them wait again; add IDs for only some"
+            hint = f"{start} retry   requeues the failed jobs; add IDs to select jobs"
             console.say("\n" + (hint_for(call.remote, hint) if call.remote else hint))
     return EXIT_OK
 

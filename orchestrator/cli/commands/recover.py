@@ -12,16 +12,17 @@ from ..console import Console, agrees
 from ..status_table import key_count, view_as_json
 
 
-@command(switch("--yes", help="do not ask"))
+@command(switch("--yes", help="do not ask for confirmation"))
 def run_recover(call: CommandCall) -> None:
     """Rebuild a cluster whose majority is damaged, from the data that is left.
 
-    It combines the newest sound snapshot of any node with the most up-to-date log that continues
-    it. It shows what it has found, and whether writes may be missing, and asks. Then it restores
-    this data to a new cluster with the same addresses, and starts it. As after `snapshot restore`,
-    all sessions have ended. The old folders are kept. After an interruption, repeat the command.
+    The command combines the newest intact snapshot of any node with the most up-to-date log that
+    continues it. It shows what it has found, and whether writes may be missing, and asks for
+    confirmation. Then it restores this data to a new cluster with the same addresses, and starts
+    it. As after `snapshot restore`, all sessions have ended. The old folders are kept. After an
+    interruption, repeat the command.
 
-    It refuses with exit code 64 if `start` or `replace` can repair the cluster.
+    The command refuses with exit code 64 if `start` or `replace` can repair the cluster.
 
     Examples:
         bin/cluster recover

@@ -56,8 +56,8 @@ def _image(text: str) -> str:
         "--round-trip",
         type=_round_trip_ms,
         metavar="50ms",
-        help="choose Raft's timeouts for this round-trip time between the hosts (default: those of "
-        "cluster.yaml, which are for up to 10 ms)",
+        help="choose Raft's timeouts for this round-trip time between the hosts (default: the"
+        " timeouts in cluster.yaml, which are for up to 10 ms)",
     ),
     argument(
         "--image",
@@ -66,7 +66,7 @@ def _image(text: str) -> str:
         help="the image for kubernetes and compose (default: raftcache, with this version as tag)",
     ),
     switch("--share-hosts", help="let Kubernetes run several nodes on one host, for a test"),
-    argument("--output", metavar="DIR", help="write files there instead of printing them"),
+    argument("--output", metavar="DIR", help="write files to this folder instead of printing them"),
     switch("--force", help="replace files that have been changed"),
 )
 def run_render(call: CommandCall) -> None:
@@ -133,7 +133,7 @@ def write_files(folder: Path, files: dict[str, str], *, force: bool) -> list[Pat
         for path, text in paths.items():
             if not force and path.exists() and path.read_bytes() != text.encode():
                 raise BadConfiguration(
-                    f"{path} exists with another content; nothing was written",
+                    f"{path} exists with different content; nothing was written",
                     hint="--force replaces it",
                 )
         folder.mkdir(parents=True, exist_ok=True)

@@ -116,8 +116,8 @@ def require_program(program: str) -> None:
     """Check that a program can be executed, before anything is started for it.
 
     Raises:
-        NoSuchCommand: it does not exist.
-        NotExecutable: it is a file that can't be executed.
+        NoSuchCommand: the program does not exist.
+        NotExecutable: the file can't be executed.
     """
     if shutil.which(program) is not None:
         return

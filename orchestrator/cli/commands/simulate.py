@@ -46,7 +46,7 @@ ENOUGH_SEEDS = 500
         "--seed",
         type=number(0, SEED_MAX),
         metavar="N",
-        help="first seed; without --seeds and --minutes, the only one",
+        help="first seed; without --seeds and --minutes, the only seed",
     ),
     argument("--seeds", type=number(1, SEEDS_MAX), metavar="N", help="number of seeds"),
     argument(
@@ -312,12 +312,12 @@ def _report_failure(call: CommandCall, failed: Outcome, options: RunOptions) -> 
     _say_failure(call.console, failed, options)
     if call.options.no_shrink:
         return None
-    call.console.note("making it smaller; Ctrl-C ends that")
+    call.console.note("shrinking the failing run; Ctrl-C ends that")
     deadline = time.monotonic() + SHRINK_SECONDS
     try:
         found = shrink(failed, options, go_on=lambda: time.monotonic() < deadline)
     except KeyboardInterrupt:
-        call.console.note("it stays as it is")
+        call.console.note("the run was not shrunk")
         return None
     call.console.say()
     call.console.say(f"the smallest run that fails like this, found in {found.runs} runs:")

@@ -47,7 +47,7 @@ _OPTIONS = {
         "--from", dest="node", metavar="NODE", help="save: the data of this node, not of the leader"
     ),
     argument("--nodes", type=number(1, NODES_MAX), metavar="N", help="restore: number of nodes"),
-    switch("--wipe", help="restore: delete the cluster that is here first"),
+    switch("--wipe", help="restore: delete the existing cluster first"),
     switch("--keep-ttl", help="restore: do not deduct the time since the save from times to live"),
 )
 def run_snapshot(call: CommandCall) -> None:
@@ -165,7 +165,8 @@ def _save_file(call: CommandCall, target: Path) -> "Saved":
     )
     if options.node:
         call.console.note(
-            f"this is what {options.node} has; what the others acknowledged since may be missing"
+            f"this is what {options.node} has; what the other nodes acknowledged since may be"
+            " missing"
         )
     if saved.unconfirmed:
         call.console.note(

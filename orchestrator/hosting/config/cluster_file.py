@@ -1,6 +1,6 @@
 """Reads and checks cluster.yaml, and reports all problems with line and column.
 
-The rules of single settings are in :mod:`.table`; those between several settings are here.
+The rules of single settings are in :mod:`.table`; rules that involve several settings are here.
 """
 
 import ipaddress
@@ -123,10 +123,10 @@ def _check_gateway(spec: Spec, walk: SpecReader) -> None:
         return
     port = spec.gateway_port or spec.base_port + GATEWAY_OFFSET
     if port in PORTS_REFUSED_BY_BROWSERS:  # no browser opens the live page
-        message = f"gateway.http: browsers refuse to open port {port}; use another one"
+        message = f"gateway.http: browsers refuse to open port {port}; use another port"
         walk.warnings.append(Problem(walk.marks["gateway_host"], message))
     if spec.redis_host and port == (spec.redis_port or spec.base_port + REDIS_OFFSET):
-        message = f"gateway.redis: {port} is also the port of gateway.http; use another one"
+        message = f"gateway.redis: {port} is also the port of gateway.http; use another port"
         walk.problem(walk.marks["redis_host"], message)
 
 
@@ -145,7 +145,7 @@ def _check_address(spec: Spec, walk: SpecReader, name: str, field: str, offset: 
         )
         walk.problem(mark, message)
     elif not is_remote and host != spec.host:
-        message = f"{name}: the cluster lives at {spec.host}; use {spec.host}:{port}"
+        message = f"{name}: the cluster listens on {spec.host}; use {spec.host}:{port}"
         walk.problem(mark, message)
     elif spec.base_port is None:
         message = (

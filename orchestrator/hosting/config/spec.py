@@ -1,7 +1,7 @@
 """Declares the settings of cluster.yaml that only the orchestrator reads.
 
-:mod:`raftcache.settings` has those of the nodes. The parser is elsewhere, so that few modules
-import PyYAML.
+:mod:`raftcache.settings` has the settings of the nodes. The parser is elsewhere, so that few
+modules import PyYAML.
 """
 
 from typing import Annotated, Literal
@@ -33,7 +33,9 @@ port"). Ports below 1024 are not listed."""
 SECTIONS = {
     **SHARED_SECTIONS,
     "gateway": "Gateway for HTTP and Redis clients. A protocol is served if it has an address.",
-    "gateway.tls": "TLS for both protocols. Then clients need a token; `up` prints where they are.",
+    "gateway.tls": (
+        "TLS for both protocols. Then clients need a token; `up` prints where the tokens are."
+    ),
 }
 """The sections of cluster.yaml with their descriptions."""
 

@@ -161,7 +161,7 @@ def integer(low: int, high: int, why: str = "") -> Rule:
         if not text:
             raise ValueError(f"the value is missing; {expected}")
         if not value.quoted and text.lower() in _BOOLEANS:
-            raise ValueError(f"'{value.text}' is a truth value in YAML; {expected}")
+            raise ValueError(f"'{value.text}' is a boolean in YAML; {expected}")
         if not re.fullmatch(r"-?[0-9]{1,18}", text, re.ASCII):
             raise ValueError(f"'{shorten(value.text)}' is not allowed; {expected}")
         if not low <= int(text) <= high:
@@ -228,9 +228,7 @@ _NAME = "[A-Za-z0-9][A-Za-z0-9_-]{0,31}"
 
 def _plain_name(value: Scalar) -> str:
     if not value.quoted and value.text.lower() in _BOOLEANS:
-        raise ValueError(
-            f"'{value.text}' is a truth value in YAML; put it in quotes if it is a name"
-        )
+        raise ValueError(f"'{value.text}' is a boolean in YAML; put it in quotes if it is a name")
     if not re.fullmatch(_NAME, value.text, re.ASCII):
         raise ValueError(
             f"'{shorten(value.text)}' is not allowed; use 1 to 32 letters (a-z), digits, - and _, "

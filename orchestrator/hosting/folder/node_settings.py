@@ -22,7 +22,7 @@ from .state import ClusterState
 
 
 def write_settings(paths: Paths, state: ClusterState, spec: Spec) -> list[str]:
-    """Write the settings of every node; return the names of those whose settings changed."""
+    """Write the settings of every node; return the names of the nodes whose settings changed."""
     return _write_all(paths, state, to_sections(spec))
 
 

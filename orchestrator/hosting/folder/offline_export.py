@@ -54,7 +54,7 @@ class ClusterData(NamedTuple):
     """The data of a cluster."""
 
     node: str
-    """The node from which it was read."""
+    """The node from which the data was read."""
     machine: StateMachine
     configuration: Configuration
     term: int
@@ -93,7 +93,7 @@ def data_of_node(directory: str, cluster_id: str, name: str, notes: ProgressNote
     """Read the data of a single stopped node, with entries that may not have been committed.
 
     Raises:
-        RaftCacheError: it can't be read, or the node still runs.
+        RaftCacheError: the data can't be read, or the node still runs.
     """
     return _data(name, _read(directory, cluster_id, name), notes)
 

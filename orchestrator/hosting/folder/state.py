@@ -204,7 +204,7 @@ def load_existing(paths: Paths) -> ClusterState:
     """
     state = load(paths)
     if state is None or not state.bootstrapped:
-        raise NoCluster("there is no cluster here yet", hint=f"{PROGRAM} up   makes one")
+        raise NoCluster("there is no cluster here yet", hint=f"{PROGRAM} up   creates a cluster")
     return state
 
 

@@ -54,16 +54,16 @@ class Difference(msgspec.Struct, frozen=True):
     name: str
     build: Change | None
     settings: dict[str, Change]
-    """By their names in cluster.yaml."""
+    """The changed settings, by their names in cluster.yaml."""
     command: str = ""
-    """What brings it up to date."""
+    """The command that applies the change."""
 
 
 class Comparison(msgspec.Struct, frozen=True):
     """The result of :func:`compare`."""
 
     build: str
-    """The installed one."""
+    """The installed build."""
     differences: list[Difference]
     file_problem: str
     """Why cluster.yaml can't be applied, and what to do; empty if it can."""

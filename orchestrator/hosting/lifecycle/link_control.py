@@ -48,7 +48,7 @@ class LinkChange(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a change to the links, with its effect on the leadership."""
 
     failover: Failover
-    """``nodes`` are those that can't exchange messages with a quorum."""
+    """``nodes`` can't exchange messages with a quorum."""
     links: LinkState
     nodes: list[str]
     groups: tuple[tuple[str, ...], ...]
@@ -71,7 +71,7 @@ class HealResult(msgspec.Struct, frozen=True, kw_only=True):
     ready: bool
     """Whether all running nodes have caught up with the leader."""
     obstacle: Obstacle | None
-    """Why they can't, until another command is given."""
+    """Why the nodes can't catch up, until another command is given."""
     seconds: float
 
 
@@ -110,7 +110,7 @@ def plan_isolation(
     outward: bool = True,
     rng: random.Random | None = None,
 ) -> LinkPlan:
-    """Plan to cut all links of nodes, or only one direction of them; also those to new nodes."""
+    """Plan to cut all links of nodes, or only one direction of them, also to future nodes."""
     names = _chosen(candidates, texts, rng)
     if len(candidates.names) == 1:
         raise UsageError("a cluster of one node has no links")

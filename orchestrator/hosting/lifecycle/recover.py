@@ -188,7 +188,7 @@ def _require_data(view: ClusterView, found: Salvage) -> None:
         raise CheckFailed(
             f"nothing was done: {ahead} has newer data in its memory, and can't write it to disk",
             hint=f"{PROGRAM} snapshot save FILE --from {ahead}   says why\n"
-            f"{PROGRAM} down && {PROGRAM} recover   gives that data up",
+            f"{PROGRAM} down && {PROGRAM} recover   discards that data",
         )
     if not found.log.end.last_index:
         obstacle = without_any_data("no folder has a sound snapshot, or the beginning of the log")

@@ -53,7 +53,7 @@ def require_surviving_majority(state: ClusterState, names: list[str], verb: str)
     if state.durability == MEMORY and len(voters - set(names)) < state.quorum():
         raise UsageError(
             f"{verb} of {len(names)} nodes at once would lose all data (durability: memory)",
-            hint=f"{PROGRAM} {verb} --rolling   keeps it: one at a time",
+            hint=f"{PROGRAM} {verb} --rolling   keeps the data: one node at a time",
         )
 
 

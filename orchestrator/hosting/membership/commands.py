@@ -142,7 +142,7 @@ def resolve_interrupted(
     ``given_up``, which the present command removes or replaces.
 
     Raises:
-        OrchestratorError: it can't be finished now, and stays stored for a later command.
+        OrchestratorError: the change can't be finished now, and stays stored for a later command.
     """
     change = state.change
     if change is None:

@@ -1,8 +1,8 @@
 """Carries out a membership change in steps that can be repeated after a crash.
 
 The progress is stored before each step (``state.change``), and each step is idempotent. So a later
-command can continue an interrupted change (:meth:`LocalExecutor.resume`), or discard one that was
-not requested yet.
+command can continue an interrupted change (:meth:`LocalExecutor.resume`), or discard a change that
+was not requested yet.
 
 First the cluster commits the change. Then new nodes start and become voters, and the processes of
 removed nodes end.
@@ -54,7 +54,7 @@ class LocalExecutor(ChangeExecutor):
         """Continue the stored change; ``seconds`` None: for as long as new nodes make progress.
 
         Raises:
-            Unfinished: it was not finished in time. It stays stored, and can be continued.
+            Unfinished: the change was not finished in time. It stays stored, and can be continued.
             CheckFailed: a node can't start. Added nodes were removed again.
         """
         change = self._change()

@@ -32,7 +32,7 @@ class Member(NamedTuple):
 
     process: Process
     is_own: bool
-    """Whether it is not in a nested job, which is ended by its own `lock` or `run`."""
+    """Whether the process is not in a nested job, which is ended by its own `lock` or `run`."""
 
 
 class Members:
@@ -80,8 +80,8 @@ def end(
 ) -> None:
     """End all processes of a job; return once none is left.
 
-    They get SIGTERM, except those in ``asked``, which have got it already, and SIGKILL after
-    ``seconds``. ``has_ended`` returns whether the command itself has ended.
+    They get SIGTERM, except the processes in ``asked``, which have got it already, and SIGKILL
+    after ``seconds``. ``has_ended`` returns whether the command itself has ended.
     """
     kill_at = time.monotonic() + seconds
     asks = True

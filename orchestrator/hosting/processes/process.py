@@ -18,7 +18,7 @@ JOB_VARIABLE = "RAFTCACHE_JOB"
 
 
 def terminate(processes: list[Process], seconds: float) -> list[Process]:
-    """Send SIGTERM to processes; return those that still run after ``seconds``."""
+    """Send SIGTERM to processes; return the processes that still run after ``seconds``."""
     for process in processes:
         send(process, signal.SIGCONT)  # a paused process can't handle SIGTERM
         send(process, signal.SIGTERM)
@@ -26,7 +26,7 @@ def terminate(processes: list[Process], seconds: float) -> list[Process]:
 
 
 def wait_gone(processes: list[Process], seconds: float) -> list[Process]:
-    """Wait until the processes have ended; return those that still run after ``seconds``."""
+    """Wait until the processes have ended; return the survivors after ``seconds``."""
     for _ in polling(seconds, 0.005):
         if not (processes := [process for process in processes if is_alive(process)]):
             break

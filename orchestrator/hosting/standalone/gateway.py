@@ -69,7 +69,7 @@ def read_gateway_settings(
 
     Raises:
         UsageError: the endpoints of the nodes are missing.
-        BadConfiguration: a value is not allowed, or another one is missing.
+        BadConfiguration: a value is not allowed, or a required value is missing.
     """
     own = setting_variables(
         environment, VARIABLES, list(map(variable_of, (*FLAGS, *_GENERAL))), warn

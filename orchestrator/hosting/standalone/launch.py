@@ -74,7 +74,7 @@ def _refuse_other_node(folder: Path, options: NodeOptions) -> None:
         return
     if identity.node_id != options.name:
         raise BadConfiguration(
-            f"{folder} has the data of the node {identity.node_id}, but this one is called "
+            f"{folder} has the data of the node {identity.node_id}, but this node is called "
             f"{options.name}",
             hint=f"--name {identity.node_id}   if it is the same node at another address\n"
             "--data DIR   names another folder",
@@ -128,12 +128,12 @@ def _restore_settings(source: str, state: Path, run: Path, notes: ProgressNotes)
     """Return the paths for ``--restore``. If it names a data folder, make a snapshot from that.
 
     A folder is for a cluster that has lost a majority of its disks. All entries of its log are
-    used: nobody can tell any more which of the last ones were committed.
+    used: nobody can tell any more which of the last entries were committed.
 
     Args:
         source: a snapshot, or the folder of a stopped node.
-        state: the folder with the log of the new node. Once it has one, nothing is restored, and
-            the source is returned as it is.
+        state: the folder with the log of the new node. Once the node has a log, nothing is
+            restored, and the source is returned as it is.
         run: where the snapshot is written.
         notes: receives the progress.
 

@@ -98,7 +98,9 @@ def _own(check: Callable[[Scalar], Any], field: str, placeholder: str, *meaning:
 
 
 OWN_SETTINGS = {
-    "data": _own(_path, "data", "DIR", "Folder for the data of the node. It is created."),
+    "data": _own(
+        _path, "data", "DIR", "Folder for the data of the node. It is created if it is missing."
+    ),
     "listen": _own(
         *(lambda value: parse_listen_address(value.text), "listen", "HOST[:PORT]"),
         f"IP address to listen on, and the port for clients (default: 127.0.0.1:{PORT}). The node",
@@ -129,7 +131,7 @@ OWN_SETTINGS = {
     "keys": _own(_path, "keys", "DIR", "Folder with the credentials. Required outside loopback."),
     "http": _own(
         *(_http_address, "http", "HOST:PORT"),
-        "Serve `/livez`, `/readyz` and `/metrics` there (default: off).",
+        "Serve `/livez`, `/readyz` and `/metrics` at this address (default: off).",
     ),
     "restore": _own(
         *(_path, "restore", "FILE"),
@@ -236,7 +238,7 @@ def _with_defaults(options: NodeOptions) -> NodeOptions:
     if advertise.is_wildcard:
         raise BadConfiguration(
             f"--advertise is missing: {advertise.host} stands for all addresses of this host, and "
-            "other nodes need one at which they reach it",
+            "other nodes need a specific address to reach this node",
             hint="--advertise n1.example",
         )
     if advertise.port == _SAME_PORT:

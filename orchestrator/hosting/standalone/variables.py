@@ -31,10 +31,10 @@ _SIMILARITY_MIN: Final = 0.8
 def setting_variables(
     environment: Mapping[str, str], prefix: str, known: Collection[str], warn: Callable[[str], None]
 ) -> dict[str, str]:
-    """Return the ``known`` variables, and warn of unknown ones with the prefix.
+    """Return the ``known`` variables, and warn of unknown variables with the prefix.
 
     Raises:
-        BadConfiguration: one is a misspelling of a known one, or it is unclear which path it names.
+        BadConfiguration: a variable is misspelled, or it is unclear which path it names.
     """
     found = {
         name: value

@@ -1,7 +1,7 @@
 """The load of a web application on its cache: processes that each make one blocking call at a time.
 
 Most calls are reads, few keys get most of them, every key has a time to live, and the cache is
-full. The benchmarks put the same load on other systems and on other versions of this one, so this
+full. The benchmarks put the same load on other systems and on other versions of Raft Cache, so this
 module uses nothing but the public client.
 """
 

@@ -1,7 +1,7 @@
 """Generates load on one endpoint from one process, with a fixed number of requests under way.
 
-Each slot sends its next request when it has the reply to the last one. The latencies are therefore
-those of a busy server, not of an overloaded one.
+Each slot sends its next request when it has the reply to the previous request. The latencies are
+therefore those of a busy server, not of an overloaded one.
 
 The file descriptors of the sockets are polled, as the nodes do it: asking each of 64 sockets, as
 ``zmq.Poller`` does, takes longer than sending and receiving. ZeroMQ reports new messages only once,
@@ -181,7 +181,7 @@ def slot_in(frame: bytes) -> int:
     """Check that a reply is ``ok`` and complete; return the slot in its id.
 
     Raises:
-        CheckFailed: it is not. The message is that of the node.
+        CheckFailed: the reply is an error, or incomplete. The message is that of the node.
     """
     at = frame.find(ID)
     if at < 0 or OK not in frame or NOT_OK in frame:

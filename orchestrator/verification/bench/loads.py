@@ -47,7 +47,7 @@ class Load(msgspec.Struct, frozen=True):
 
     @property
     def keys(self) -> int:
-        """How many keys it uses: fewer if values are large."""
+        """How many keys the load uses: fewer if values are large."""
         room = ENCODED_BYTES_MAX // (self.value_bytes + 64)
         return max(REQUESTS_MIN, min(KEYS_MAX, room))
 

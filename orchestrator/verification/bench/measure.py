@@ -37,7 +37,7 @@ class Speed(msgspec.Struct, frozen=True):
     """The results of one server under one load."""
 
     per_second: float
-    """Operations. Those of a batch are counted separately."""
+    """Operations per second. Each operation of a batch counts."""
     p50_ms: float
     p90_ms: float
     p99_ms: float
@@ -167,7 +167,8 @@ def _ask(socket: "zmq.Socket[bytes]", endpoint: str, body: bytes) -> bytes:
         raise TryAgain(
             f"{endpoint} has not answered a request of {format_size(len(body))} "
             f"for {ANSWER_MS // 1_000} s",
-            hint="a node hangs up on what is far beyond limits.request in cluster.yaml",
+            hint="a node closes the connection if a request is far beyond limits.request in"
+            " cluster.yaml",
         ) from None
     slot_in(reply)
     return reply

@@ -44,7 +44,7 @@ def find_py_spy() -> str:
     """Return the path of py-spy.
 
     Raises:
-        UsageError: it is not installed.
+        UsageError: py-spy is not installed.
     """
     beside = Path(sys.executable).with_name("py-spy")
     found = str(beside) if beside.exists() else shutil.which("py-spy")
@@ -67,7 +67,7 @@ class Profile:
         self._running: list[subprocess.Popen[bytes]] = []
 
     def begin(self) -> None:
-        """Start to sample, if it has not started."""
+        """Start to sample, unless sampling has started."""
         if self._running:
             return
         for style, output, more in (
@@ -91,8 +91,9 @@ class Profile:
                 if process.returncode:
                     words = said.decode(errors="replace").strip().splitlines()
                     raise CheckFailed(
-                        f"py-spy could not look at the leader: {words[-1] if words else 'no word'}",
-                        hint="it needs the right to trace: run it as root",
+                        "py-spy could not attach to the leader:"
+                        f" {words[-1] if words else 'no word'}",
+                        hint="py-spy needs the ptrace permission: run it as root",
                     )
             return shares(self._stacks.read_text().splitlines())
         finally:

@@ -43,7 +43,7 @@ class Site(msgspec.Struct, frozen=True):
     leader_pid: int
     durability: str
     own: bool
-    """Whether it was started for the measurement."""
+    """Whether the cluster was started for the measurement."""
     key: ClientKey | None
     """The credential that its nodes require, if any."""
 
@@ -53,7 +53,7 @@ def site(paths: Paths | None) -> Iterator[Site]:
     """Yield the cluster at ``paths`` if it is running, else a temporary one.
 
     Raises:
-        NoQuorum: it has no leader.
+        NoQuorum: the cluster has no leader.
     """
     if paths is not None and load_state(paths) is not None and Supervisor(paths).is_running():
         found = _describe_site(Cluster(paths), own=False)
@@ -82,7 +82,7 @@ def _describe_site(cluster: Cluster, *, own: bool) -> Site:
     view = cluster.status()
     leader = next((node for node in view.nodes if node.name == view.leader), None)
     if leader is None or leader.status is None or leader.pid is None:
-        raise NoQuorum("nobody leads, so nothing can be measured", hint=f"{PROGRAM} status")
+        raise NoQuorum("there is no leader, so nothing can be measured", hint=f"{PROGRAM} status")
     pids = [node.pid for node in view.nodes if node.pid is not None]
     key = owner_key(cluster.paths, cluster.state)
     return Site(leader.client, pids, leader.pid, leader.reported.durability, own, key)

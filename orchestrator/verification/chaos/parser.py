@@ -187,7 +187,7 @@ class _Reading(SpecReader):
             count = _firings(worst, self.duration_ms)
             self.problem(
                 Mark(worst.line, 1),
-                f"steps: they would run {firings:,} times, this one {count:,} times; "
+                f"steps: they would run {firings:,} times, this step {count:,} times; "
                 f"at most {FIRINGS_MAX:,} in all",
             )
         return steps
@@ -217,7 +217,7 @@ class _Reading(SpecReader):
         return None if walk.problems else step
 
     def _check_selectors(self) -> None:
-        """Check the selectors against all nodes that can exist, including those that steps add."""
+        """Check the selectors against all nodes that can exist, including nodes that steps add."""
         names = [f"n{k}" for k in range(1, self.last_node + 1)]
         for mark, step in self._selectors:
             if is_on_load(step.action, step.selector):

@@ -66,11 +66,11 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     redis_jobs_bytes: int | None = None
     """The size of the cache that Redis clients fill with elements. None: there are none."""
     repeats_writes: bool = False
-    """Whether clients repeat unanswered writes in a session, as those of programs do."""
+    """Whether clients repeat unanswered writes in a session, as real clients do."""
 
     @property
     def mixed(self) -> bool:
-        """Whether it does more than reading, setting, counting and deleting single keys."""
+        """Whether the load does more than reading, setting, counting and deleting single keys."""
         return any(self.mix.get(word) for word in (*MIXED, *EDITS))
 
 
@@ -92,7 +92,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     repeat: int | None = None
     """The maximum number of executions; None: until the end."""
     when_ready: bool = False
-    """Whether it is postponed until every node that should run has caught up."""
+    """Whether the step is postponed until every node that should run has caught up."""
     direction: str = ""
     """The direction of an isolation: ``in`` or ``out``; empty: both."""
     rule: FaultRule | None = None
@@ -102,7 +102,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     file: str = ""
     """Which of :data:`DAMAGED_FILES` a ``damage`` step affects; empty: the seed chooses."""
     how: str = ""
-    """Which of :data:`DAMAGE_KINDS` it causes; empty: the seed chooses."""
+    """Which of :data:`DAMAGE_KINDS` the step causes; empty: the seed chooses."""
 
     @property
     def first_ms(self) -> int:
@@ -148,8 +148,8 @@ def find(text: str) -> Path:
     """Return the file that is meant: a path, or the name of a shipped scenario.
 
     Raises:
-        UsageError: it is neither.
-        BadConfiguration: it is a path, and nothing is there.
+        UsageError: the argument is neither.
+        BadConfiguration: the path does not exist.
     """
     path = Path(text)
     if path.suffix in SUFFIXES or len(path.parts) > 1:
@@ -164,7 +164,8 @@ def find(text: str) -> Path:
         guess = f"; did you mean {near[0]}?" if near else ""
         raise UsageError(
             f"no scenario is called '{text[:40]}'{guess}",
-            hint=f"{PROGRAM} chaos list   lists them; for a file of your own, include .yaml",
+            hint=f"{PROGRAM} chaos list   lists the scenarios; for a file of your own, include"
+            " .yaml",
         )
     return SHIPPED / f"{text}.yaml"
 

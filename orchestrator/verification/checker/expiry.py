@@ -26,18 +26,18 @@ class _Session:
     """When the last request was sent that is known to have renewed it."""
     kept: list[Operation] = field(default_factory=list)
     closes: list[Operation] = field(default_factory=list)
-    """Requests to close it that took effect, or may have."""
+    """Requests to close the session that took effect, or may have."""
     gone: list[Operation] = field(default_factory=list)
     """Replies that say that the session has expired."""
 
     def end_ns(self, early_ns: int) -> int | None:
-        """Return when it may have expired at the earliest; None: it was never opened."""
+        """Return when the session may have expired at the earliest; None: it was never opened."""
         if self.kept_ns is None or not self.opened:
             return None
         return self.kept_ns + self.ttl_ns - early_ns
 
     def earliest_ns(self, early_ns: int) -> int | None:
-        """Return when it may have ended at the earliest, by expiry or by a request."""
+        """Return when the session may have ended at the earliest, by expiry or by a request."""
         end_ns = self.end_ns(early_ns)
         return None if end_ns is None else min([end_ns, *(close.call_ns for close in self.closes)])
 

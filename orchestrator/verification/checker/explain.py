@@ -44,7 +44,7 @@ def shrink(
     """Find a smallest contradiction near the point where the search was stuck.
 
     Args:
-        operations: those of one key, which is invalid.
+        operations: the operations of one key, which is invalid.
         stuck_ns: that point, as the check returned it.
         budget: for all searches together.
     """
@@ -223,7 +223,7 @@ def _condition(operation: Operation) -> str:
 
 
 def _evidence(operation: Operation, last: Operation, clock: _Clock) -> str:
-    """Describe an operation that contradicts the last one."""
+    """Describe an operation that contradicts the last operation."""
     return_ns = operation.return_ns or 0
     what = f"set {show(operation.args.value)}" if operation.op == "set" else operation.op
     answered = _answered(operation, f" at {clock.tell(return_ns)}")

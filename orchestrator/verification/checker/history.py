@@ -17,7 +17,7 @@ import msgspec
 from .collection_model import COMMANDS
 
 SCHEMA = 1
-"""Increase it when a reader of the old schema would misunderstand a new history."""
+"""Increase this number when a reader of the old schema would misunderstand a new history."""
 
 EARLY_MS = 2
 """Clocks and timestamps have whole milliseconds."""
@@ -247,7 +247,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def mutates(self) -> bool:
-        """Whether it took effect, or may have."""
+        """Whether the operation took effect, or may have."""
         if self.outcome == "failed" or self.op in UNCHANGING:
             return False
         parts = (*self.args.then, *self.args.otherwise)
@@ -320,7 +320,7 @@ class HistoryWriter:
         file.write(_encoder.encode(header if header is not None else Header()) + b"\n")
 
     def write(self, operation: Operation) -> None:
-        """Add an operation that has ended. Add those that never did last, as ``unknown``."""
+        """Add an operation that has ended. Add unfinished operations last, as ``unknown``."""
         self._file.write(_encoder.encode(operation) + b"\n")
 
 
@@ -342,7 +342,7 @@ def read_header(lines: Iterator[bytes]) -> Header:
     """Read line 1.
 
     Raises:
-        HistoryError: it is not the header of a history with this schema.
+        HistoryError: the line is not the header of a history with this schema.
     """
     line = next(lines, b"")
     try:

@@ -1,7 +1,7 @@
 """Decides whether a history is linearizable: each operation takes effect between call and return.
 
 Linearizability is local: a history is linearizable if the operations on each key are. So each key
-is searched separately, those with few operations first, so that a hard key doesn't use up the time
+is searched separately, keys with few operations first, so that a hard key doesn't use up the time
 of the others. When the budget ends, the verdict is ``unknown``.
 """
 

@@ -211,7 +211,7 @@ class AddFloat(Change, frozen=True, kw_only=True):
 
     by: Value
     total: Value
-    """None: it was refused."""
+    """None: the increment was refused."""
 
     def effect(self, state: State) -> State | None:
         """Compare the sum, to the precision of a double."""
@@ -245,7 +245,7 @@ class Comparison(msgspec.Struct, frozen=True):
     to: Value | bool
 
     def holds(self, value: Value, revision: int | None) -> bool | None:
-        """Return whether it holds; None: the model doesn't know."""
+        """Return whether the condition holds; None: the model doesn't know."""
         if self.field == "exists":
             return compared(value is not None, self.cmp, self.to)
         if self.field in {"deadline_ms", "mark", "count"} or (
@@ -299,7 +299,7 @@ class TransactionPart(Change, frozen=True, kw_only=True):
 
     @property
     def changes(self) -> bool:
-        """Whether it changes the key."""
+        """Whether the step changes the key."""
         return any(isinstance(part, Change | Delete) for part in self.parts)
 
 
@@ -430,7 +430,7 @@ def parts_of(operation: Operation) -> Iterator[Operation]:
 
 
 def singles_of(operation: Operation) -> Iterable[Operation]:
-    """Return an operation on one key, or those of a transaction's part on one key."""
+    """Return an operation on one key, or the operations of a transaction's part on one key."""
     return parts_of(operation) if operation.op == "txn" else (operation,)
 
 

@@ -47,7 +47,7 @@ class Move(msgspec.Struct, frozen=True, eq=False):
     call_ns: int
     return_ns: int
     reads: bool
-    """Whether it never changes the state, so that it can be made as soon as it fits."""
+    """Whether the move never changes the state, so that it can be made as soon as it fits."""
 
 
 class OptionalMove(msgspec.Struct, frozen=True, eq=False):
@@ -57,7 +57,7 @@ class OptionalMove(msgspec.Struct, frozen=True, eq=False):
     calls_ns: tuple[int, ...]
     """In ascending order."""
     once: bool = False
-    """Whether it removes a value that exists only once, so that it needs no counter."""
+    """Whether the move removes a value that exists only once, so that it needs no counter."""
 
 
 class Moves(msgspec.Struct, frozen=True):
@@ -271,7 +271,7 @@ class _Preparation:
         return step
 
     def _low(self, revision: int) -> int:
-        """Return the last mentioned revision before this one."""
+        """Return the last mentioned revision before the given revision."""
         position = bisect_left(self.order, revision)
         return self.order[position - 1] if position else 0
 

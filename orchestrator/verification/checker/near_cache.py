@@ -95,7 +95,7 @@ class _Checker:
 def check_near_caches(
     changes: Sequence[Change], calls: Mapping[str, Sequence[NearCacheCall]], max_age_s: float
 ) -> list[str]:
-    """Return the violations. ``calls`` has those of each near cache, one after the other."""
+    """Return the violations. ``calls`` has the calls of each near cache, one after the other."""
     sets = [call for own in calls.values() for call in own if call.op == "set"]
     checker = _Checker(changes, sets, max_age_s)
     return [found for name, own in calls.items() for found in checker.violations(name, own)]

@@ -25,7 +25,7 @@ class Sent(msgspec.Struct):
     is_message: bool
     sent_s: float
     answered_s: float = math.inf
-    """When it was known to have taken effect."""
+    """When the request was known to have taken effect."""
     outcome: Literal["accepted", "refused", "unknown"] = "unknown"
 
 

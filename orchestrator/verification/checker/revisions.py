@@ -56,7 +56,7 @@ def _changes(operations: Sequence[Operation]) -> Iterator[_Change]:
 
 
 def _interrupted(operations: Sequence[Operation], changes: Sequence[_Change]) -> Iterator[Breach]:
-    """No other change comes between those of a group."""
+    """No other change comes between the changes of a group."""
     for group in (operation for operation in operations if operation.op == "group"):
         for before, after in pairwise(_changes([group])):
             other = _next(changes, before.revision)

@@ -97,9 +97,9 @@ class _OpenMove(NamedTuple):
     number: int | None
     """The number that the key must hold before, if any."""
     needs_revision: bool
-    """Whether it needs a certain revision, with any value."""
+    """Whether the move needs a certain revision, with any value."""
     needs_another: bool
-    """Whether it needs some number without saying which."""
+    """Whether the move needs some number without saying which."""
 
 
 class _Open(NamedTuple):
@@ -126,7 +126,7 @@ class SearchState:
         """Prepare the moves.
 
         Args:
-            moves: those of one key.
+            moves: the moves of one key.
             generous: let optional moves be used any number of times after the first one's call.
         """
         self._generous = generous
@@ -403,7 +403,7 @@ def search(
     """Search for a linearization.
 
     Args:
-        moves: those of one key.
+        moves: the moves of one key.
         go_on: called now and then with the number of nodes; tells whether the budget lasts.
         contradicts: called when the search makes no progress, with the return time that it can't
             get past; tells whether it is known that there is no linearization.

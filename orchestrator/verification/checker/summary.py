@@ -28,13 +28,13 @@ class Writes(msgspec.Struct, frozen=True):
     twice: int = 0
     """Changes of keys beyond all writes that can have taken effect."""
     unread: int = 0
-    """Keys that were not read after their last write, so that nothing is known of it."""
+    """Keys that were not read after their last write, so that nothing is known of that write."""
     unknown_applied: int = 0
     """Unknown writes that took effect, as far as the number of changes shows it."""
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """The writes, and the keys with lost ones."""
+    """The writes, and the keys with lost writes."""
 
     writes: Writes
     lost_keys: tuple[Text, ...]

@@ -74,7 +74,7 @@ def _violations(history: QueueHistory, job: str, attempts: list[Attempt]) -> Ite
     if results > 1:
         yield "a result was written more than once"
     if results and is_set_aside:
-        yield "a job was set aside although its result was written"
+        yield "a job was marked as failed although its result was written"
     numbers = [attempt.number for attempt in attempts]
     if len(set(numbers)) < len(numbers) or max(numbers, default=0) > history.max_attempts:
         yield "a job reached more workers than its attempts allow"

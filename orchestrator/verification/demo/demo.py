@@ -129,7 +129,7 @@ def run_demo(printer: DemoPrinter) -> Results:
 
 
 def _keep_only(folder: Path, name: str) -> None:
-    """Delete all files with other names in a folder, and in those inside it."""
+    """Delete all files with other names in a folder, and in its subfolders."""
     for path in folder.rglob("*"):
         if path.is_file() and path.name != name:
             path.unlink()

@@ -28,8 +28,8 @@ _KINDS_CHARACTERS_MAX: Final = 70
 def after_fault(election: Election, faults: Iterable[Fault]) -> str:
     """Say how long after its cause an election was won; nothing if the cause is not known.
 
-    ``faults`` are those since the last election. Of those before the winner was without a leader,
-    the cause is the last one that ended the leadership, or else the only one.
+    ``faults`` are the faults since the last election. Of the faults before the winner was without a
+    leader, the cause is the last one that ended the leadership, or else the only one.
     """
     stood_ms = election.stood_ms or election.won_ms
     recent = [

@@ -216,7 +216,7 @@ class Shown(NamedTuple):
 
 
 def shown(node: NodeHealth) -> Shown:
-    """Return how a node is drawn. One that was replaced without noticing is no leader."""
+    """Return how a node is drawn. A leader that was deposed unawares is not drawn as leader."""
     if node.condition in _WITHOUT_ROLE or node.role is None:
         return Shown(node.condition, node.condition, 0)
     role = node.label if node.label == "former leader" else node.role.removeprefix("pre_")

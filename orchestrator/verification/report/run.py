@@ -1,4 +1,4 @@
-"""What a report shows. Times are those of the operations' clock, in milliseconds."""
+"""What a report shows. Times are on the operations' clock, in milliseconds."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -18,11 +18,11 @@ class Fault(msgspec.Struct, frozen=True):
     action: str = "fault"
     """Its kind as one word, such as ``kill``."""
     kind: str = ""
-    """Its kind in several words, if one is not enough."""
+    """The kind of fault in several words, if one word is not enough."""
     is_harmless: bool = False
-    """It is another step of a scenario, such as a repair."""
+    """Whether this is another step of a scenario, such as a repair."""
     ends_leadership: bool = False
-    """It removes the leader, or separates it from the majority."""
+    """Whether the fault removes the leader, or separates it from the majority."""
     waited_ms: float = 0.0
     """How long before ``from_ms`` its step was due, and waited for the cluster."""
     waited_for: str = ""
@@ -59,7 +59,7 @@ class LogEntry(msgspec.Struct, frozen=True):
     term: int
     text: str
     is_committed: bool
-    """Whether this node knows that it is."""
+    """Whether this node knows that the entry is committed."""
 
 
 class NodeState(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,12 +77,12 @@ class LessonStep(msgspec.Struct, frozen=True, kw_only=True):
     """One step of a lesson."""
 
     at_ms: float | None
-    """None: it belongs to another run."""
+    """None: the step belongs to another run."""
     title: str
     text: str
     rule: str
     is_wrong: bool
-    """Whether it breaks that rule."""
+    """Whether the step breaks that rule."""
     nodes: Sequence[NodeState]
     requests: Sequence[str]
     """The requests of clients since the last step, with their results."""
@@ -115,7 +115,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     gaps: Sequence[Gap] = ()
     longest_gap_ms: float | None = None
     expectations: Sequence[Expectation] = ()
-    """One that was missed makes the verdict red, whatever ``state`` is."""
+    """A missed expectation makes the verdict red, whatever ``state`` is."""
     output: str = ""
     """What a program printed."""
     steps: Sequence[LessonStep] = ()

@@ -44,7 +44,7 @@ class Shrunk:
 
     outcome: Outcome
     options: RunOptions
-    """Those of the smallest run so far."""
+    """The options of the smallest run so far."""
     go_on: Callable[[], bool]
     runs: int = 0
     """How many runs the search took."""

@@ -1,15 +1,15 @@
 """The queue behind locks, semaphores and elections. No I/O.
 
-Each client that wants a place creates a key under the name, bound to its session. The
-``create_rev`` of the keys defines the order, and the first ``places`` keys hold a place. So:
+Each client that wants a lease creates a key under the name, bound to its session. The
+``create_rev`` of the keys defines the order, and the first ``places`` keys hold a lease. So:
 
-- The queue is fair: clients get places in order.
-- A release wakes one client, because each watches only the key before its own. With several places,
-  the first waiter watches all keys instead, and writes its key again when it gets a place. That
-  tells the next one that it is now the first.
+- The queue is fair: clients get leases in order.
+- A release wakes one client, because each watches only the key before its own. With several
+  permits, the first waiter watches all keys instead, and writes its key again when it gets a
+  permit. That tells the next waiter that it is now the first.
 - If a holder fails, its session ends, and its key is deleted.
 - The key and its ``create_rev`` are the *fence*. Later keys cannot move ahead of it, so its owner
-  has the place as long as the key exists.
+  has the lease as long as the key exists.
 """
 
 import itertools
@@ -50,8 +50,8 @@ _REPLY_S: Final = 1.0
 LOOK_S: Final = 15.0
 """How often a client that waits checks that it is still in the queue."""
 STALLED_S: Final = 3.0
-"""How long a semaphore's waiter relies on the one before it, for each ``places`` clients ahead.
-Then it reads the queue again, because that one may have stopped while a place is free."""
+"""How long a semaphore's waiter relies on the waiter before it, for each ``places`` clients ahead.
+Then it reads the queue again, because that waiter may have stopped while a permit is free."""
 LAST_REPLY_S: Final = 0.5
 """The minimum time for a last read, and to leave the queue, after the timeout has passed."""
 
@@ -59,34 +59,34 @@ _count = itertools.count(1)
 
 
 class LeaseLost(RaftCacheError):  # noqa: N818 - as the errors of the wire: the fact
-    """The place is no longer held: it was released, its session has ended, or its key is gone."""
+    """A lock, permit, leadership or job was released, or lost with its session or its key."""
 
 
 class Held(NotCopyable):
-    """A place that was acquired: a lock, a place of a semaphore, or a leadership."""
+    """The lease on an acquired lock, semaphore permit or leadership."""
 
     def __init__(self, name: str, fence: Fence, session: Session) -> None:
         self.name = name
         self.fence = fence
-        """Pass it as ``fence=`` to writes. The cluster rejects them once the place is lost."""
+        """The fencing token. Writes that pass it as ``fence=`` fail once the lease is lost."""
         self.session = session
         self.bound: BoundKey | None = None
         """Tells whether somebody has deleted its key."""
         self.owner: object = None
-        """The thread or task that acquired it."""
+        """The thread or task that acquired the lease."""
         self.recipe: object = None
         """The lock, semaphore or election of its ``with`` block."""
         self.listener: Listener | None = None
         """The listener that calls ``on_risk``."""
         self.given_back = False
-        """Whether the holder has begun to release the place. It no longer holds it then."""
+        """Whether the holder has begun to release the lease. It no longer holds it then."""
         self.is_gone = False
         """Whether the cluster has confirmed the release."""
         self.is_noticed = False
-        """Whether the holder's last check has shown that the place is at risk or lost."""
+        """Whether the holder's last check has shown that the lease is at risk or lost."""
 
     def __repr__(self) -> str:
-        """Return the name and the state of the place."""
+        """Return the name and the state of the lease."""
         state = self.state()
         if self.given_back:
             how = "released"
@@ -121,31 +121,31 @@ class Held(NotCopyable):
 
     @property
     def at_risk(self) -> bool:
-        """Whether no renewal has succeeded for two thirds of the lease: it could end soon."""
+        """Whether the lease could end soon: no renewal has succeeded for two thirds of its TTL."""
         return self._notice() is not State.CONNECTED
 
     @property
     def lost(self) -> bool:
-        """Whether the place was released, its key was deleted, or its lease may have ended."""
+        """Whether the lease was released or may have expired, or its key was deleted."""
         return self._notice() is State.LOST
 
     def check(self) -> None:
-        """Raise an error if the place is no longer held.
+        """Raise an error if the lease is no longer held.
 
         Raises:
-            LeaseLost: The place was lost or released.
+            LeaseLost: The lease was lost or released.
         """
         if self.lost:
             raise self.loss()
 
     def loss(self) -> LeaseLost:
-        """Return the error that says why the place is no longer held."""
+        """Return the error that says why the lease is no longer held."""
         how = "its key was deleted" if self._is_deleted else "the session ended"
         how = "it was released" if self.given_back else how
         return LeaseLost(f"{self.name}: {how}, and another client may hold it by now")
 
     def state(self) -> State:
-        """Return the state of the place, without recording that the holder has checked it."""
+        """Return the state of the lease, without recording that the holder has checked it."""
         if self.given_back or self._is_deleted:
             return State.LOST
         return self.session.state(now_ms())
@@ -154,7 +154,7 @@ class Held(NotCopyable):
     def is_over(self) -> bool:
         """Whether there is nothing left to release.
 
-        The key of a place without an owner may have been written in a later session.
+        The key of a lease without an owner may have been written in a later session.
         """
         is_lost = self.session.state(now_ms()) is State.LOST
         return self.is_gone or (is_lost and self.owner is not None)
@@ -166,18 +166,18 @@ class Held(NotCopyable):
 
 
 class Contenders(msgspec.Struct, frozen=True):
-    """The clients in a queue, in the order in which they asked for a place."""
+    """The holders and waiters of a lock, semaphore or election, in the order of their requests."""
 
     holders: list[bytes]
-    """The ``identifier`` or ``candidate`` of each client that holds a place."""
+    """The ``identifier`` or ``candidate`` of each client that holds a lease."""
     waiters: list[bytes]
-    """The same for the clients that wait."""
+    """The ``identifier`` or ``candidate`` of each client that waits."""
 
 
 class Limits:
-    """The time limits for getting a place.
+    """The time limits for getting a lease.
 
-    ``timeout`` limits the wait for the place (None: forever). ``patience`` limits each reply of the
+    ``timeout`` limits the wait for the lease (None: forever). ``patience`` limits each reply of the
     cluster, unless ``timeout`` is shorter. The cluster always has a minimum time to reply, which
     grows with the ``round_trip``, so a ``timeout`` of 0 tries once.
     """
@@ -208,7 +208,7 @@ class Limits:
         return self.short(_REPLY_S) > before + _REPLY_S
 
     def begin_again(self) -> None:
-        """Restart the minimum time for replies after waiting for a place."""
+        """Restart the minimum time for replies after waiting for a lease."""
         self._reply_by = now_s() + LAST_REPLY_S
 
 
@@ -224,7 +224,7 @@ def creation(key: bytes, value: bytes) -> RequestSpec[int]:
 def _folder(name: str) -> str:
     """Return the part of the keys that stands for a name, so that no queue contains another one.
 
-    Only names with a slash change. Theirs begin with one, and have none after it.
+    Only names with a slash change. Their part begins with a slash, and has no further slash.
     """
     if "/" not in name:
         return name
@@ -255,16 +255,16 @@ class Queue:
         self._mark = namespace + f"{kind}-held/{name}".encode()
         self.places = places
         self._label = None if label is None else as_bytes(label)
-        """What other clients see of this one. None: its host and process."""
+        """What other clients see of this client. None: its host and process."""
         self._delay = parse_delay(delay)
 
     def enter(self, begun: list[Held], limits: Limits) -> Steps[Held | None]:
-        """Wait for a place and return it, or None after the timeout.
+        """Wait for a lease and return it, or None after the timeout.
 
         A client whose session ends, or whose key is deleted, joins the queue again at its end.
 
-        ``begun`` receives every place whose key may exist in the cluster. Unless this returns a
-        place, the caller must delete them.
+        ``begun`` receives every lease whose key may exist in the cluster. Unless this returns a
+        lease, the caller must delete them.
         """
         while True:
             session: Session = yield NeedSession(limits.seconds)
@@ -307,14 +307,14 @@ class Queue:
         return held
 
     def leaving(self, held: Held) -> RequestSpec[Results]:
-        """Return the request that releases a place. It is safe to retry."""
+        """Return the request that releases a lease. It is safe to retry."""
         operations = [Delete(held.fence.key)]
         if self._delay > 0:  # a client that only waited has not written the mark
             operations.insert(0, Delete(self._mark, if_value=held.fence.key))
         return REQUESTS.batch(operations)
 
     def leave(self, held: Held, *, seconds: float | None = None) -> Steps[None]:
-        """Release a place, or leave the queue, within ``seconds`` if given."""
+        """Release a lease, or leave the queue, within ``seconds`` if given."""
         held.given_back = True  # even if the request fails
         spec = self.leaving(held)
         *_, deleted = yield spec if seconds is None else Within(spec, seconds)
@@ -323,7 +323,7 @@ class Queue:
         held.is_gone = True
 
     def first(self) -> Steps[bytes | None]:
-        """Return the label of the holder of the first place, or None if there is no holder."""
+        """Return the label of the holder of the first permit, or None if there is no holder."""
         while True:
             waiters, _ = yield from self._waiters()
             if not waiters:
@@ -334,12 +334,12 @@ class Queue:
                 return label
 
     def is_full(self) -> Steps[bool]:
-        """Return whether all places are held."""
+        """Return whether all permits are held."""
         keys: int = yield count(self.prefix)
         return keys >= self.places
 
     def contenders(self) -> Steps[Contenders]:
-        """Return the labels of the clients that hold a place, and of those that wait."""
+        """Return the labels of the holders and of the waiters."""
         page = yield REQUESTS.page(self.prefix)
         items: list[Item[bytes]] = list(page.items)
         while (rest := REQUESTS.next_page(self.prefix, page, keys_only=False)) is not None:
@@ -358,7 +358,7 @@ class Queue:
         while True:
             waiters, at_rev = yield from self._waiters(limits.seconds)
             if not any(waiter.create_rev == mine.create_rev for waiter in waiters):
-                raise LeaseLost(f"{self.name}: the session ended while this waited")
+                raise LeaseLost(f"{self.name}: the session ended during the wait")
             ahead = [waiter for waiter in waiters if waiter.create_rev < mine.create_rev]
             if len(ahead) < self.places:
                 if self.places > 1 and waiters[-1].create_rev > mine.create_rev:
@@ -378,13 +378,13 @@ class Queue:
         return Changed(from_rev, ahead[-1].key, seconds=STALLED_S * (len(ahead) // self.places))
 
     def _wake_next(self, mine: Fence, limits: Limits) -> Steps[None]:
-        """Write the own key again. If that fails, the next waiter notices the place later."""
+        """Write the own key again. If that fails, the next waiter notices the lease later."""
         write = Set(mine.key, self._own_label(), bind=True, fence=mine)
         seconds = min(limits.seconds, limits.short(_REPLY_S))
         try:
             yield Within(REQUESTS.write(write, mod_rev_of), seconds)
         except Fenced as error:
-            raise LeaseLost(f"{self.name}: the session ended while this waited") from error
+            raise LeaseLost(f"{self.name}: the session ended during the wait") from error
         except RequestError:
             limits.begin_again()
 

@@ -1,6 +1,6 @@
 """The locks, semaphores and leader elections of both clients.
 
-Threads or tasks can share one lock object. Each of them releases the place that it acquired itself.
+Threads or tasks can share one lock object. Each of them releases the lease that it acquired itself.
 """
 
 # ruff: noqa: ASYNC109 - the nodes get the timeout, too
@@ -33,7 +33,7 @@ OnRisk: TypeAlias = Callable[[Held], None] | None
 
 
 class LeaseHolderBase(NotCopyable, Generic[C]):
-    """Holds places of a queue through one client."""
+    """Holds leases of a queue through one client."""
 
     def __init__(
         self, client: C, queue_in: Callable[..., Queue], timeout: Seconds | None, on_risk: OnRisk
@@ -49,9 +49,9 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
         self._timeout = parse_lock_timeout(timeout)
         self._on_risk = on_risk
         self._entered: list[Held] = self._state._entered.setdefault(queue.prefix, [])
-        """The places of open ``with`` blocks, in order, for this client and name."""
+        """The leases of open ``with`` blocks, in order, for this client and name."""
         self._acquired: list[Held] = []
-        """The places that this object has acquired and not released, in order."""
+        """The leases that this object has acquired and not released, in order."""
 
     def __repr__(self) -> str:
         """Return the name of the lock, semaphore or election."""
@@ -64,7 +64,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
     def _acquire(
         self, begun: list[Held], timeout: Seconds | None, owner: object
     ) -> Steps[Held | None]:
-        """Wait for a place; leave the queue after the timeout. ``begun`` as in :class:`Queue`."""
+        """Wait for a lease; leave the queue after the timeout. ``begun`` as in :class:`Queue`."""
         seconds = self._timeout if timeout is None else parse_acquire_timeout(timeout)
         if seconds == math.inf:
             self._check_not_held(owner)
@@ -85,14 +85,14 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
     def _enter(
         self, begun: list[Held], owner: object, block: Block, clear: Callable[[Held], None]
     ) -> Steps[Held]:
-        """Wait for the place of a ``with`` block; ``clear`` releases it if ``__exit__`` fails."""
+        """Wait for the lease of a ``with`` block; ``clear`` releases it if ``__exit__`` fails."""
         self._check_not_held(owner)
         held = yield from self._acquire(begun, None, owner)
         if held is None:
             raise Timeout(
-                f"{self._queue.name!r} was not acquired within {self._timeout:g} s, because others"
-                " hold it. This client holds nothing and no longer waits: try again later, or with"
-                " a longer timeout",
+                f"{self._queue.name!r} was not acquired within {self._timeout:g} s, because other"
+                " clients hold it. This client holds nothing and no longer waits: try again"
+                " later, or with a longer timeout",
                 applied="no",
             )
         held.recipe = self
@@ -106,16 +106,15 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
             held.owner == owner and held.state() is not State.LOST for held in list(self._entered)
         ):
             raise RuntimeError(
-                f"{self._queue.name!r} is already held by this thread or task, in a `with` block"
-                " around this one. It would wait for itself forever, because locks are not"
-                " reentrant"
+                f"{self._queue.name!r} is already held by this thread or task, in an enclosing"
+                " `with` block. It would wait for itself forever, because locks are not reentrant"
             )
 
     def _last_acquired(self, owner: object) -> Held:
-        """Return the place that ``release`` without an argument releases.
+        """Return the lease that ``release`` without an argument releases.
 
         Raises:
-            RuntimeError: ``owner`` has none. It must not release the place of another one.
+            RuntimeError: ``owner`` has no lease, and must not release another owner's lease.
         """
         acquired = self._acquired[::-1]
         for held in acquired:
@@ -126,9 +125,9 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
             if hasattr(held.owner, "done") and held.owner.done():
                 return held
         raise RuntimeError(
-            f"this thread or task holds no place of {self._queue.name!r} that it acquired with this"
-            f" {type(self).__name__} object. To release the place of another one, pass what"
-            " `acquire` returned"
+            f"this thread or task holds no lease on {self._queue.name!r} that it acquired with"
+            f" this {type(self).__name__} object. To release the lease of another thread or task,"
+            " pass what `acquire` returned"
         )
 
     def _release(self, held: Held) -> Steps[None]:
@@ -139,11 +138,11 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
 
     @contextmanager
     def _leave_block(self, owner: object, kind: type[BaseException] | None) -> Iterator[Held]:
-        """Return the place that ``owner`` has to release, and handle a failure or an earlier loss.
+        """Return the lease that ``owner`` has to release, and handle a failure or an earlier loss.
 
         Raises:
-            LeaseLost: The place was lost during the block, and the block did not notice.
-            RequestError: The place could not be released now, and the block neither noticed a risk
+            LeaseLost: The lease was lost during the block, and the block did not notice.
+            RequestError: The lease could not be released now, and the block neither noticed a risk
                 nor raised an exception.
         """
         # Another task may leave the block than entered it, as in test fixtures.
@@ -161,14 +160,14 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
             raise loss
 
     def _abandon(self, begun: list[Held]) -> None:
-        """Release places in the background, until it succeeds or their session has ended."""
+        """Release leases in the background, until it succeeds or their session has ended."""
         for held in begun:
             with suppress(ValueError):  # it has no `with` block
                 self._entered.remove(held)
             self._release_later(held)
 
     def _release_later(self, held: Held) -> None:
-        """Release a place in the background. A ``with`` block that has it still ends in order."""
+        """Release a lease in the background. A ``with`` block that has it still ends in order."""
         held.given_back = True
         self._forget(held)
         if not held.is_over:
@@ -180,7 +179,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
             self._acquired.remove(held)
 
     def _abandon_block(self, held: Held) -> None:
-        """Release the place of a block that has ended, if ``__exit__`` did not."""
+        """Release the lease of a block that has ended, if ``__exit__`` did not."""
         if not held.given_back:
             self._abandon([held])  # has no effect if the place was lost
             self._stop_listening(held)
@@ -205,7 +204,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
 
 
 class LockBase(LeaseHolderBase[C]):
-    """A queue with one place."""
+    """A queue with one permit."""
 
     def __init__(
         self,
@@ -222,7 +221,7 @@ class LockBase(LeaseHolderBase[C]):
 
 
 class SemaphoreBase(LeaseHolderBase[C]):
-    """A queue with several places."""
+    """A queue with several permits."""
 
     def __init__(
         self,
@@ -239,7 +238,7 @@ class SemaphoreBase(LeaseHolderBase[C]):
 
 
 class ElectionBase(LeaseHolderBase[C]):
-    """A queue with one place, whose holder has a label."""
+    """A queue with one permit, whose holder has a label."""
 
     def __init__(
         self,
@@ -255,20 +254,20 @@ class ElectionBase(LeaseHolderBase[C]):
 
 
 class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
-    """Holds places of a queue, in a ``with`` block or by ``acquire`` and ``release``."""
+    """Holds leases of a queue, in a ``with`` block or by ``acquire`` and ``release``."""
 
     def acquire(self, timeout: Seconds | None = None) -> Held | None:
-        """Wait for a place and return it, or None after ``timeout`` seconds.
+        """Acquire the lock, permit or leadership; return its lease, or None after ``timeout``.
 
-        The default is the timeout of this object, and without one it waits forever. As for
-        ``threading.Lock``, True and -1 wait forever, and False tries once. 0 and any other negative
-        number also try once.
+        ``timeout`` is in seconds, and defaults to the timeout of this object. If neither is set,
+        the call waits forever. As for ``threading.Lock``, True and -1 wait forever, and False tries
+        once. 0 and any other negative number also try once.
 
         Raises:
             Unsupported: The client has no session.
             RequestError: The cluster did not answer. Nothing is held.
-            RuntimeError: The calling thread already holds the only place in a ``with`` block,
-                so it would wait forever.
+            RuntimeError: The calling thread already holds the lock or the only permit in a ``with``
+                block, so it would wait forever.
         """
         begun: list[Held] = []
         try:
@@ -278,14 +277,14 @@ class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
             raise
 
     def release(self, held: Held | None = None) -> None:
-        """Release a place, by default the last one that the calling thread has acquired.
+        """Release ``held``, by default the lease that the calling thread acquired last.
 
-        Releasing a place that was lost has no effect.
+        Releasing a lease that was lost has no effect.
 
         Raises:
-            RuntimeError: The calling thread has acquired none with this object.
+            RuntimeError: The calling thread has acquired nothing with this object.
             RequestError: The cluster did not answer. The client keeps trying in the background
-                until the place is released or the session has ended.
+                until the lease is released or the session has ended.
         """
         if held is None:
             held = self._last_acquired(threading.get_ident())
@@ -296,15 +295,15 @@ class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
             raise
 
     def locked(self) -> bool:
-        """Return whether it is held by any client. For a semaphore: whether all places are."""
+        """Return whether any client holds the lock, or all permits of a semaphore are taken."""
         return self._client._run(self._queue.is_full())
 
     def contenders(self) -> Contenders:
-        """Return who holds a place, and who waits for one."""
+        """Return the current holders and waiters."""
         return self._client._run(self._queue.contenders())
 
     def __enter__(self) -> Held:
-        """Wait for a place.
+        """Wait for a lease.
 
         Raises:
             Timeout: Others held it for the timeout of this object. Nothing is held.
@@ -325,11 +324,11 @@ class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Release the place, if necessary in the background.
+        """Release the lease, if necessary in the background.
 
         Raises:
-            LeaseLost: The place was lost during the block, and the block did not notice.
-            RequestError: The place could not be released now, and the block neither noticed a risk
+            LeaseLost: The lease was lost during the block, and the block did not notice.
+            RequestError: The lease could not be released now, and the block neither noticed a risk
                 nor raised an exception.
         """
         with self._leave_block(threading.get_ident(), kind) as held:
@@ -375,8 +374,8 @@ class Election(ElectionBase[Commands[Any]], _LeaseHolder):
             while not leadership.at_risk:
                 ...
 
-    :meth:`leader` returns the ``candidate`` of the current leader. The guarantees are those of
-    :class:`Lock`.
+    :meth:`leader` returns the ``candidate`` of the current leader. The guarantees are the same as
+    for :class:`Lock`.
     """
 
     def leader(self) -> bytes | None:
@@ -390,20 +389,20 @@ class Election(ElectionBase[Commands[Any]], _LeaseHolder):
 
 
 class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
-    """Holds places of a queue, in an ``async with`` block or by ``acquire`` and ``release``."""
+    """Holds leases of a queue, in an ``async with`` block or by ``acquire`` and ``release``."""
 
     async def acquire(self, timeout: Seconds | None = None) -> Held | None:
-        """Wait for a place and return it, or None after ``timeout`` seconds.
+        """Acquire the lock, permit or leadership; return its lease, or None after ``timeout``.
 
-        The default is the timeout of this object, and without one it waits forever. As for
-        ``threading.Lock``, True and -1 wait forever, and False tries once. 0 and any other negative
-        number also try once.
+        ``timeout`` is in seconds, and defaults to the timeout of this object. If neither is set,
+        the call waits forever. As for ``threading.Lock``, True and -1 wait forever, and False tries
+        once. 0 and any other negative number also try once.
 
         Raises:
             Unsupported: The client has no session.
             RequestError: The cluster did not answer. Nothing is held.
-            RuntimeError: The calling task already holds the only place in an ``async with`` block,
-                so it would wait forever.
+            RuntimeError: The calling task already holds the lock or the only permit in an
+                ``async with`` block, so it would wait forever.
         """
         begun: list[Held] = []
         try:
@@ -413,14 +412,14 @@ class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
             raise
 
     async def release(self, held: Held | None = None) -> None:
-        """Release a place, by default the last one that the calling task has acquired.
+        """Release ``held``, by default the lease that the calling task acquired last.
 
-        Releasing a place that was lost has no effect.
+        Releasing a lease that was lost has no effect.
 
         Raises:
-            RuntimeError: The calling task has acquired none with this object.
+            RuntimeError: The calling task has acquired nothing with this object.
             RequestError: The cluster did not answer. The client keeps trying in the background
-                until the place is released or the session has ended.
+                until the lease is released or the session has ended.
         """
         if held is None:
             held = self._last_acquired(_current_task())
@@ -431,15 +430,15 @@ class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
             raise
 
     async def locked(self) -> bool:
-        """Return whether it is held by any client. For a semaphore: whether all places are."""
+        """Return whether any client holds the lock, or all permits of a semaphore are taken."""
         return await self._client._run(self._queue.is_full())
 
     async def contenders(self) -> Contenders:
-        """Return who holds a place, and who waits for one."""
+        """Return the current holders and waiters."""
         return await self._client._run(self._queue.contenders())
 
     async def __aenter__(self) -> Held:
-        """Wait for a place.
+        """Wait for a lease.
 
         Raises:
             Timeout: Others held it for the timeout of this object. Nothing is held.
@@ -460,11 +459,11 @@ class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Release the place, if necessary in the background.
+        """Release the lease, if necessary in the background.
 
         Raises:
-            LeaseLost: The place was lost during the block, and the block did not notice.
-            RequestError: The place could not be released now, and the block neither noticed a risk
+            LeaseLost: The lease was lost during the block, and the block did not notice.
+            RequestError: The lease could not be released now, and the block neither noticed a risk
                 nor raised an exception.
         """
         with self._leave_block(_current_task(), kind) as held:
@@ -497,8 +496,8 @@ class AsyncElection(ElectionBase[AsyncCommands[Any]], _AsyncLeaseHolder):
             while not leadership.at_risk:
                 ...
 
-    :meth:`leader` returns the ``candidate`` of the current leader. The guarantees are those of
-    :class:`AsyncLock`.
+    :meth:`leader` returns the ``candidate`` of the current leader. The guarantees are the same as
+    for :class:`AsyncLock`.
     """
 
     async def leader(self) -> bytes | None:

@@ -122,7 +122,7 @@ class _Renewals(_Thread):
 
 
 class Background:
-    """The threads of the near caches of a client. They end with the last one, or the client."""
+    """The threads of the near caches of a client. They end with the last cache, or the client."""
 
     def __init__(self, routing: Routing) -> None:
         self._memories: set[Memory] = set()
@@ -133,7 +133,7 @@ class Background:
 
     @property
     def is_closed(self) -> bool:
-        """Whether it was closed, or is that of a parent process."""
+        """Whether the threads were stopped, or belong to a parent process."""
         return self._is_closed or self._watches.is_inherited
 
     def add(self, memory: Memory) -> None:

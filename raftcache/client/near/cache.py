@@ -187,15 +187,15 @@ class NearCache(NearCacheBase[Client[V], V], WriteCommands[V]):
     """Answers repeated reads of the keys with a prefix from the memory of this process.
 
     A value is never more than ``max_age`` out of date, reads never go back in time, and writes
-    through the near cache are seen at once. When it can't prove that it is current, it asks the
-    cluster. Threads can share it, and after a fork it also works in the child.
+    through the near cache are seen at once. When the near cache can't prove that a value is
+    current, it asks the cluster. Threads can share it, and after a fork it also works in the child.
 
     Args:
         client: The client, whose codec and timeout apply. Closing it ends the watch.
-        prefix: The beginning of all keys. Methods take whole keys.
+        prefix: The prefix of the cached keys. Methods take keys including this prefix.
         max_age: How many seconds a value may be out of date.
-        max_entries: How many keys are kept, including those that are known to be missing.
-        max_bytes: How much memory they may take.
+        max_entries: How many keys are kept, including keys that are known to be missing.
+        max_bytes: How much memory the entries may take.
     """
 
     @overload
@@ -205,7 +205,7 @@ class NearCache(NearCacheBase[Client[V], V], WriteCommands[V]):
     def get(self, key: Text, default: object = None, *, timeout: Seconds | None = None) -> object:
         """Return the value of a key, or ``default`` if the key does not exist.
 
-        Each call decodes the value, so callers never share a mutable one.
+        Each call decodes the value, so callers never share a mutable object.
 
         Raises:
             RequestError: The cluster had to be asked, and did not answer.
@@ -266,7 +266,7 @@ class AsyncNearCache(NearCacheBase["AsyncClient[V]", V], AsyncWriteCommands[V]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Close it."""
+        """Close the cluster."""
         self.close()
 
 

@@ -47,11 +47,11 @@ class NearCacheStats(msgspec.Struct, frozen=True):
     misses: int
     """Reads that asked the cluster."""
     entries: int
-    """Keys in memory, including those that are known to be missing."""
+    """Keys in memory, including keys that are known to be missing."""
     size_bytes: int
-    """Their size, as it counts for ``max_bytes``."""
+    """The size of the entries, as counted against ``max_bytes``."""
     evictions: int
-    """Entries that were removed to keep the limits."""
+    """Entries that were removed to stay within the limits."""
     resets: int
     """How often all entries were removed, because the watch had missed changes."""
 
@@ -71,7 +71,7 @@ class Entry(msgspec.Struct, gc=False, eq=False):
     event_rev: int = 0
     """The revision of its last event."""
     was_read: bool = False
-    """Whether it was read since it was last considered for eviction."""
+    """Whether the entry was read since it was last considered for eviction."""
 
 
 class Position(msgspec.Struct, frozen=True):
@@ -133,7 +133,8 @@ class Memory:
         self._max_bytes = max_bytes
         self.clock = clock
         self.round_began = -math.inf
-        """When the background thread has last worked for it. Only that thread uses this."""
+        """When the background thread has last worked for this near cache. Only that thread uses
+        this."""
         self._same_process = marker()
         self._lock = RLock()
         self._is_changing = False

@@ -1,4 +1,4 @@
-"""The nodes that a client knows: those it was given, and the current members. No I/O."""
+"""The nodes that a client knows: the given endpoints, and the current members. No I/O."""
 
 import math
 import os
@@ -35,7 +35,7 @@ class NodeConnection(Protocol):
     """A connection to a node."""
 
     is_named: bool
-    """Whether the node was told who uses it."""
+    """Whether the node was told who uses this connection."""
 
     def try_send(self, request: bytes, /) -> bool:
         """Return whether the request was sent."""

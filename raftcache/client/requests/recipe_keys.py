@@ -15,7 +15,7 @@ _PATTERN: Final = re.compile(
     rb"(?:(?:last|state/import)~pinned\Z|(?:data|errors|state/jobs|state/claims)/[0-9]{19})"
     rb"|cached/[^/]+/[0-9a-f]{16}/"
 )
-"""It may follow the prefix of any namespace."""
+"""The pattern may follow the prefix of any namespace."""
 JOB_COUNTER: Final = COUNTER
 
 
@@ -25,7 +25,7 @@ def queue_of(key: bytes) -> bytes:
 
 
 def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: bytes = b"") -> bool:
-    """Return whether a value is one of a recipe that the codec cannot decode.
+    """Return whether a value belongs to a recipe, and the codec cannot decode it.
 
     A reader whose ``prefix`` names the kind of recipe, such as ``lock/``, wants those values.
     """

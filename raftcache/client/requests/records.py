@@ -24,11 +24,11 @@ class Record(msgspec.Struct, Generic[V], frozen=True):
     """The revision of the last change to the key. Use it as ``if_mod_rev``."""
     create_rev: int
     """The revision at which the key was created. A key that is deleted and created again gets a new
-    one."""
+    ``create_rev``."""
     key_version: int
     """The number of changes since the key was created, including its creation: 1 for a new key."""
     ttl: float | None = None
-    """The remaining time to live in seconds when the key was read. None: it does not expire."""
+    """The remaining time to live in seconds when the key was read. None: the key has no TTL."""
     session: int = 0
     """The ID of the session with which the key is deleted. 0: the key is not bound to a session."""
 
@@ -54,11 +54,11 @@ class Item(msgspec.Struct, Generic[V], frozen=True):
     create_rev: int
     key_version: int
     ttl: float | None = None
-    """The remaining time to live in seconds when the key was read. None: it does not expire."""
+    """The remaining time to live in seconds when the key was read. None: the key has no TTL."""
     session: int = 0
     """The ID of the session with which the key is deleted. 0: the key is not bound to a session."""
     type: str = "string"
-    """Otherwise it is a collection of the Redis gateway, which is listed only with ``keys_only``:
+    """``string``, or the type of a Redis collection, which is listed only with ``keys_only``:
     ``list``, ``hash``, ``set``, ``zset`` or ``stream``."""
     length: int | None = None
     """The number of elements of a collection."""
@@ -133,7 +133,7 @@ class LockFence(Fence, frozen=True):
     """The fence of a lock. It has the whole key, so it is the same in every namespace."""
 
     def __eq__(self, other: object) -> bool:
-        """Compare it with any fence."""
+        """Compare this fence with any fence."""
         if not isinstance(other, Fence):
             return NotImplemented
         return (self.key, self.create_rev) == (other.key, other.create_rev)
@@ -163,7 +163,7 @@ class GetStored(Get, frozen=True):
 
 
 class Set(msgspec.Struct, frozen=True):
-    """Write a key. The result is its new revision. The fields are those of :meth:`Client.set`."""
+    """Write a key. The result is its new revision. See :meth:`Client.set` for the fields."""
 
     op: ClassVar[maps.OperationName] = "set"
     key: Text
@@ -290,7 +290,7 @@ class Append(msgspec.Struct, frozen=True):
 
 
 class Copy(msgspec.Struct, frozen=True):
-    """Copy or move a key with its TTL to ``target``. The result says whether it did."""
+    """Copy or move a key with its TTL to ``target``. The result says whether ``target`` was set."""
 
     op: ClassVar[maps.OperationName] = "copy"
     key: Text

@@ -56,7 +56,8 @@ class RoutingLimits(msgspec.Struct, frozen=True):
     for example behind a network address translation. Meanwhile the known nodes forward requests."""
     member_ms: float = 500
     """For how long a member that the client was not given is avoided after a failure, while all
-    given endpoints fail, too. Too small: unreachable members delay the return to those."""
+    given endpoints fail, too. Too small: unreachable members delay the return to the given
+    endpoints."""
     last_try_ms: float = 200
     """A refused write is not retried if less time than this is left. Too small: refusals become
     unknown outcomes. Too large: calls fail earlier than necessary."""

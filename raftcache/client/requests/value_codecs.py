@@ -69,8 +69,9 @@ def seconds_of(duration: Seconds, name: str = "timeout") -> float:
     """Return a duration as a number of seconds. :mod:`.durations` checks its range.
 
     Raises:
-        TypeError: It is neither a number nor a ``timedelta``. A bool does not count as a number.
-        ValueError: It is NaN.
+        TypeError: The value is neither a number nor a ``timedelta``. A bool does not count as a
+            number.
+        ValueError: The value is NaN.
     """
     if type(duration) is not float and type(duration) is not int:
         if isinstance(duration, timedelta):

@@ -212,7 +212,7 @@ class GroupInfo(msgspec.Struct, frozen=True):
     last_served_ms: int | None = None
     """How long ago a consumer last took or acknowledged entries, if the node remembers that."""
     unserved_ms: int = 0
-    """How long it is known to have had a lag or pending entries without being served."""
+    """How long the group is known to have had a lag or pending entries without being served."""
     connected_workers: int | None = None
     """The open connections that have read from it, or None if they were not counted."""
 
@@ -231,7 +231,7 @@ class JobQueue(msgspec.Struct, frozen=True):
     failed: int | None = None
     waiting_workers: int | None = None
     connected_workers: int | None = None
-    """The open connections that have asked it for a job."""
+    """The open connections that have asked the group for a job."""
     last_served_ms: int | None = None
     unserved_ms: int | None = None
 

@@ -211,7 +211,7 @@ def _read(path: Path, kind: type[T]) -> T:
         # The error names the field, but no values.
         if kind is ClientKeys:
             raise KeyFileError(
-                f"{path} is no credential of a client: {error}. {_CLIENT_FILE}"
+                f"{path} is not a client credential: {error}. {_CLIENT_FILE}"
             ) from None
         raise KeyFileError(f"{path} is not a file of `raftcache credentials`: {error}") from None
     if found.format != FORMAT:

@@ -9,7 +9,8 @@ from raftcache.operations import PINNED_SUFFIX, REDIS_PREFIXES
 CHANNELS_PREFIX: Final = b"redis/channels/"
 """Publishing a message is recorded as a change of a key with this prefix."""
 NOTIFICATION_FLAGS_KEY: Final = CHANNELS_PREFIX + b"notify-keyspace-events" + PINNED_SUFFIX
-"""It lies among the channels, so that gateways see new flags in order with the notifications."""
+"""This key lies among the channels, so that gateways see new flags in order with the
+notifications."""
 RECEIPTS_PREFIX: Final = b"redis/imported/"
 """The keys with this prefix record the revisions at which imports wrote to job databases."""
 RESERVES_PREFIX: Final = b"redis/reserves/"

@@ -42,7 +42,7 @@ class OverflowSocket:
         """How many connections were closed."""
 
     def open(self) -> None:
-        """Take all new connections. Those that were taken before are closed."""
+        """Take all new connections. Previously taken connections are closed."""
         before, self._socket = self._socket, None
         if sys.platform == "linux":
             with suppress(OSError):  # no file descriptor is left, or the port is a privileged one
@@ -62,7 +62,7 @@ class OverflowSocket:
 
 
 def _listen_beside(descriptor: int) -> sockets.socket:
-    """Return a socket that gets the new connections of this listening one."""
+    """Return a socket that gets the new connections of this listening socket."""
     listening = sockets.socket(fileno=descriptor)
     overflow = sockets.socket(listening.family)
     try:

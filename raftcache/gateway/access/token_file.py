@@ -24,7 +24,7 @@ def create_tokens(path: Path) -> bool:
     """Create the file with a token for each role; return False if it exists.
 
     Raises:
-        SettingsError: It cannot be created.
+        SettingsError: The file cannot be created.
     """
     if path.exists():
         return False

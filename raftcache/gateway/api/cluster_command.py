@@ -37,7 +37,7 @@ class ClusterCommand:
         """Run the command to its end, even if the client stops waiting; return its document.
 
         Raises:
-            HttpError: It has failed, or is still running.
+            HttpError: The command has failed, or is still running.
         """
         reported = asyncio.Event()
         task = asyncio.create_task(self._perform(arguments, reported.set))

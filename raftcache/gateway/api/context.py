@@ -20,7 +20,8 @@ class Context:
         self.settings = settings
         self.guard = guard
         self.client = client
-        """It is replaced when the nodes change. Each request takes at most ``timeout_ms``."""
+        """The client is replaced when the nodes change. Each request takes at most
+        ``timeout_ms``."""
         self.nodes: Sequence[NodeAddress] = settings.nodes
         self.cluster = settings.cluster
         """The name of the cluster; empty until a node has told it, if the settings do not."""

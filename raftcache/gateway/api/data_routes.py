@@ -36,7 +36,7 @@ class KeysQuery(msgspec.Struct, frozen=True):
     """The query for a list of keys."""
 
     prefix: Annotated[bytes, Meta(description="Only keys with this prefix.")] = b""
-    after: Annotated[bytes, Meta(description="Only keys that are listed after this one.")] = b""
+    after: Annotated[bytes, Meta(description="Only keys that are listed after this key.")] = b""
     limit: Annotated[int, Meta(ge=1, le=10_000, description="The maximum number of keys.")] = 1_000
     values: Annotated[
         bool, Meta(description="Whether to return the values, too. Collections are then left out.")
@@ -82,7 +82,7 @@ class KeyPage(msgspec.Struct, frozen=True):
     more: bool
     """Whether keys follow. For the next page, send the last key as `after`, and `at_rev`."""
     at_rev: int
-    """The revision of this state. A watch continues from the one after it."""
+    """The revision of this state. A watch continues from the next revision."""
 
 
 class IncrQuery(FenceQuery, frozen=True):

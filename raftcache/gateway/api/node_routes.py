@@ -40,7 +40,7 @@ async def add(context: Context, call: RouteCall) -> dict[str, Any]:
         if _REMOTE_ADDRESS.fullmatch(wanted.addr) is None:
             raise HttpError(
                 HTTPStatus.BAD_REQUEST,
-                "addr must be where the node takes clients, such as n4.example:7400",
+                "addr must be where the node listens for clients, such as n4.example:7400",
             )
         arguments += ["--address", wanted.addr]
     elif wanted.addr:

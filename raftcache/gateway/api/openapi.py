@@ -144,7 +144,7 @@ _OF_WRITES: Final = {S.REQUEST_ENTITY_TOO_LARGE, S.GATEWAY_TIMEOUT, S.INSUFFICIE
 
 
 def with_description(routes: Sequence[Route], *, needs_tokens: bool) -> list[Route]:
-    """Return the given routes, and one that describes them and itself.
+    """Return the given routes, and a route that describes them and itself.
 
     With ``needs_tokens``, all routes but those without a role need a token.
     """

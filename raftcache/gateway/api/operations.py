@@ -38,7 +38,7 @@ TimeToLive: TypeAlias = Annotated[
 _CLIENT_CLASSES: Final[dict[str, type[Operation]]] = {kind.op: kind for kind in get_args(Operation)}
 _NOT_OFFERED: Final = {"fence", "sliding", "bind", "keep_ttl"}
 _TYPES: Final[dict[Any, Any]] = {protocol.Text: Text, protocol.TimeToLive: TimeToLive}
-"""For types of the protocol, those that HTTP has instead."""
+"""Maps types of the protocol to their replacements in HTTP."""
 _OWN_TYPES: Final[dict[tuple[str, str], Any]] = {
     ("set", "ttl_ms"): TimeToLive | Literal["keep"],
     ("incr_float", "by"): float,
@@ -52,7 +52,7 @@ class _Operation(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag_fi
         return OPERATIONS[str(self.__struct_config__.tag)]
 
     def for_client(self) -> Operation:
-        """Return it for the client library, which has the same fields, but a TTL in seconds."""
+        """Return the operation of the client library: the same fields, but a TTL in seconds."""
         fields = {name: _decoded(getattr(self, name)) for name in self.__struct_fields__}
         if getattr(self, "ttl_ms", None) == "keep":
             del fields["ttl_ms"]

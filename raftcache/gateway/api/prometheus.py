@@ -253,7 +253,7 @@ _GROUP_GAUGES: Final[Sequence[tuple[str, str, Callable[[GroupInfo], float]]]] = 
 
 
 class _Collector(Collector):
-    """Converts the status of each node, None for those that did not answer.
+    """Converts the status of each node, None for nodes that did not answer.
 
     ``redis`` is what the Redis gateway of this process has counted.
     """

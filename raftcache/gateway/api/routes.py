@@ -40,11 +40,12 @@ class Route(msgspec.Struct, frozen=True):
     path: str
     """The path; a segment such as ``{key}`` stands for any bytes, which are percent-decoded."""
     handler: Callable[[Any, RouteCall], Awaitable[object]]
-    """It gets the context of the server (``context``), and the request. What it returns is
+    """The handler gets the context of the server (``context``), and the request. What it returns is
     sent as JSON, unless it is a response."""
     summary: str
     role: Role
-    """The lowest role that may use it; see ``access.guard``. Every route must state one."""
+    """The lowest role that may use the route; see ``access.guard``. Every route must state a
+    role."""
     query: type[msgspec.Struct] | None = None
     """The parameters in the query: a field for each, with its type. None: there are none."""
     headers: tuple[str, ...] = ()
@@ -53,7 +54,7 @@ class Route(msgspec.Struct, frozen=True):
     responses: Mapping[HTTPStatus, Content] = {}
     """The responses of successful requests."""
     errors: tuple[HTTPStatus, ...] = ()
-    """The errors of this route, without those that follow from its other fields."""
+    """The errors of this route, without the errors that follow from its other fields."""
 
 
 class _Resource:

@@ -37,8 +37,8 @@ def read_document(body: bytes, kind: type[T]) -> T:
     """Return a document of this type. A number such as ``60.0`` is an integer, as in JSON Schema.
 
     Raises:
-        msgspec.DecodeError: It is not JSON, of another type, or nested too deeply.
-        UnicodeDecodeError: It is not UTF-8.
+        msgspec.DecodeError: The text is not JSON, of another type, or nested too deeply.
+        UnicodeDecodeError: The text is not UTF-8.
     """
     try:
         try:

@@ -41,7 +41,7 @@ def seconds_of(ttl: str) -> float:
     """Return the seconds of a time to live such as ``30s``.
 
     Raises:
-        HttpError: It is malformed, 0 or longer than 100 years.
+        HttpError: The text is malformed, 0 or longer than 100 years.
     """
     found = _TTL.fullmatch(ttl)
     if found is None:
@@ -59,7 +59,7 @@ def checked_key(key: bytes) -> bytes:
     """Return a key if its length is allowed.
 
     Raises:
-        HttpError: It is empty or too long.
+        HttpError: The key is empty or too long.
     """
     if not key:
         message = f"the key is empty: it must have 1 to {KEY_BYTES_MAX} bytes"
@@ -76,7 +76,7 @@ def checked_prefix(prefix: bytes) -> bytes:
     """Return a prefix of keys if its length is allowed.
 
     Raises:
-        HttpError: It is too long.
+        HttpError: The prefix is too long.
     """
     return checked_key(prefix) if prefix else prefix
 

@@ -13,7 +13,7 @@ from .last_hour import LastHour
 
 
 class LiveContext(Context):
-    """The context of all handlers, with what only those of the live page need."""
+    """The context of all handlers, with what only the handlers of the live page need."""
 
     def __init__(self, settings: Settings, guard: Guard, client: AsyncClient) -> None:
         super().__init__(settings, guard, client)

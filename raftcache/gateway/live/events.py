@@ -33,7 +33,7 @@ TOPICS = (b"raft", b"live")
 FRAME_SECONDS = 0.1
 """The time between two frames. Writing every event by itself would cost much more."""
 HOLD_MS = 50.0
-"""Delay of events, so that earlier ones of other nodes can be sorted before them."""
+"""Delay of events, so that earlier events of other nodes can be sorted before them."""
 REMOTE_HOLD_MS = 250.0
 """The same for nodes on other hosts."""
 FIRST_HOLD_MS = 3_000.0
@@ -118,7 +118,7 @@ class _History:
             self._bytes -= len(self._frames.popleft().data)
 
     def after(self, number: int) -> list[Frame]:
-        """Return the frames after this one, oldest first."""
+        """Return the frames after the given frame, oldest first."""
         newest = takewhile(lambda frame: frame.number > number, reversed(self._frames))
         return list(newest)[::-1]
 
@@ -211,7 +211,7 @@ class _Collector:
         """The last event of each node."""
         self._processes = processes
         self._changes: list[ProcessChange] = []
-        """Those whose time is not known yet."""
+        """The process changes whose time is not known yet."""
         self._shown: dict[str, ProcessState] = {}
         self._members_ms = 0.0
 

@@ -57,7 +57,7 @@ async def incidents(context: LiveContext, _: RouteCall) -> list[Line]:
 
 
 async def _frames(context: LiveContext, after: int, prefix: bytes | None) -> Events:
-    """Yield the frames after this one. Changes of keys travel in the next frame."""
+    """Yield the frames after the given frame. Changes of keys travel in the next frame."""
     changes: list[StreamEvent] = []
     watch = asyncio.create_task(_collect(context, prefix, changes))
     try:

@@ -39,7 +39,7 @@ class ChangeQuery(FenceQuery, frozen=True):
 
     prefix: _Prefix = b""
     after: _After = 0
-    id: Annotated[int, Meta(ge=0, le=_ID_MAX, description="Only this job; 0: the next ones.")] = 0
+    id: Annotated[int, Meta(ge=0, le=_ID_MAX, description="Only this job; 0: the next jobs.")] = 0
 
 
 class FailedJobRow(msgspec.Struct, frozen=True):
@@ -130,6 +130,6 @@ def _seconds(context: Context) -> float:
 
 def _store_of(query: JobsQuery | ChangeQuery) -> JobStore:
     if queue_name(checked_prefix(query.prefix)) is None:
-        message = "`prefix` must be that of a work queue, such as queue/mail/"
+        message = "`prefix` must be the prefix of a work queue, such as queue/mail/"
         raise HttpError(HTTPStatus.BAD_REQUEST, message)
     return JobStore(query.prefix)

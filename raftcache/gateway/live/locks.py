@@ -27,7 +27,7 @@ _LABEL_BYTES: Final = 200
 
 
 class Contender(msgspec.Struct, frozen=True):
-    """A client that holds a place or waits for one."""
+    """A client that holds or waits for a lock, a permit or a leadership."""
 
     label: Text
     session: int
@@ -41,9 +41,9 @@ class LockQueue(msgspec.Struct, frozen=True):
     name: Text
     contenders: list[Contender]
     asked_ms: int | None
-    """How long ago the first one has asked for it; null: unknown."""
+    """How long ago the first contender asked for the lock; null: unknown."""
     held_ms: int | None
-    """For how long the first one has held it; null: unknown."""
+    """For how long the first contender has held the lock; null: unknown."""
 
 
 class LockQueues(msgspec.Struct, frozen=True):

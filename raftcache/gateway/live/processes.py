@@ -58,10 +58,11 @@ class ProcessChange(NamedTuple):
     noticed_ms: float
 
     def time(self, events: Sequence[Mapping[str, Any]]) -> float:
-        """Return when it happened, according to the events of that time.
+        """Return when the change happened, according to the events of that time.
 
-        A process that runs again has published events since. One that does not was silent before
-        other nodes missed it: when a leader ends, the next one is elected within milliseconds.
+        A process that runs again has published events since. A process that does not run was silent
+        before other nodes missed it: when a leader ends, the next leader is elected within
+        milliseconds.
         """
         recent = [event for event in events if self.after_ms < time_of(event) < self.noticed_ms]
         # A log line is no sign of life: supervisord logs the end of a process after that end.

@@ -51,7 +51,7 @@ def judge(events: Sequence[Event]) -> list[Event]:
         event["node"] for event in events if "node" in event
     }
     if len(names) > NODES_MAX:
-        raise ValueError(f"they name more than {NODES_MAX} nodes")
+        raise ValueError(f"the events name more than {NODES_MAX} nodes")
     if members:  # saved by the page of 0.1.0a2
         tracker = HealthTracker()
         return [derived for event in events for derived in tracker.add(event)]

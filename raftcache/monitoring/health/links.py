@@ -52,7 +52,7 @@ def is_cut(cuts: AbstractSet[Pair], node: str, other: str) -> bool:
 
 
 def reachable_peers(cuts: AbstractSet[Pair], alive: Sequence[str]) -> dict[str, list[str]]:
-    """Return for each node those with which it can exchange messages, itself included."""
+    """Return for each node the nodes with which it can exchange messages, itself included."""
     return {name: [other for other in alive if not is_cut(cuts, name, other)] for name in alive}
 
 

@@ -27,7 +27,7 @@ class LoadStats(msgspec.Struct, frozen=True, kw_only=True):
     """The load of a node, or of all. None: unknown."""
 
     operations: float | None = None
-    """Per second. Those of batches and transactions count one by one."""
+    """Operations per second. Each operation of a batch or a transaction counts."""
     reads: float | None = None
     writes: float | None = None
     p50_ms: float | None = None
@@ -42,7 +42,7 @@ class Load(LoadStats, frozen=True, kw_only=True):
     """The load of a cluster: the sums of the operations, and the maxima of the last four fields."""
 
     nodes: dict[str, LoadStats] = {}
-    """Those that answer."""
+    """The nodes that answer."""
     cache_bytes: int | None = None
     """What counts towards ``cache_bytes_max``."""
     cache_bytes_max: int | None = None
@@ -73,13 +73,13 @@ class _Rates(NamedTuple):
 
 
 class LoadMeter:
-    """Compares the status of each node with the one before."""
+    """Compares the status of each node with its previous status."""
 
     def __init__(self) -> None:
         self._last: dict[str, tuple[Status, _Rates | None]] = {}
 
     def measure(self, statuses: Mapping[str, Status], health: Health) -> Load:
-        """Return the load since the last call. ``statuses``: those of the nodes that answer."""
+        """Return the load since the last call. ``statuses`` covers the nodes that answer."""
         self._last = {
             name: (status, self._rates(name, status)) for name, status in statuses.items()
         }
@@ -104,7 +104,7 @@ class LoadMeter:
         )
 
     def _cache_fields(self, leader: str | None) -> dict[str, Any]:
-        """Return the figures that all nodes have in common, from the one that is least behind."""
+        """Return the figures that all nodes have in common, from the node that is least behind."""
         if not self._last:
             return {}
         name = max(self._last, key=lambda node: (node == leader, self._last[node][0].applied or 0))
@@ -205,7 +205,7 @@ def _highest(values: Iterable[int | None]) -> int | None:
 def quantile_ms(durations: Sequence[int], share: float) -> float | None:
     """Return a quantile, interpolated within its bucket; None if there are no durations.
 
-    For the last bucket, which has no upper bound, it is the lower one.
+    For the last bucket, which has no upper bound, the result is the lower bound.
     """
     left = share * sum(durations)
     lows, highs = (0.0, *BOUNDS_SECONDS), (*BOUNDS_SECONDS, BOUNDS_SECONDS[-1])

@@ -24,7 +24,7 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
     term: int | None
     voter: bool
     lag: int | None
-    """How many committed entries it lacks."""
+    """How many committed entries the node lacks."""
     alarms: tuple[str, ...]
     client_faults: str
     """The injected faults between it and its clients, in words; empty if there are none."""

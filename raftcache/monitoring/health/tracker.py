@@ -1,4 +1,4 @@
-"""Judges a cluster from its events: those that arrive live, or those of a recording."""
+"""Judges a cluster from its live or recorded events."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, TypeAlias
@@ -56,11 +56,11 @@ class _Node:
         self.fields: dict[str, Any] = {}
         """As in a reply to ``status``; empty if its present process has said nothing."""
         self.process = ""
-        """Why it does not answer, if that is known."""
+        """Why the node does not answer, if that is known."""
         self.fault: int | None = None
         """The number of the injected fault that has ended or paused its process."""
         self.silent_ms = float("-inf")
-        """From when on it counts as silent."""
+        """From when on the node counts as silent."""
         self._pid: int | None = None
 
     @property
@@ -236,7 +236,7 @@ class HealthTracker:
         self._load_ms = float("-inf")
 
     def add(self, event: Event) -> list[dict[str, Any]]:
-        """Process the next event; return those that follow from it."""
+        """Process the next event; return the events that follow from it."""
         at_ms = time_of(event)
         is_members = event["kind"] == "members"
         if is_members:

@@ -36,7 +36,7 @@ class QueueRow(msgspec.Struct, frozen=True, kw_only=True):
     workers: int | None = None
     """The blocking pops that wait for it, or the consumers of a group, running or not."""
     connected_workers: int | None = None
-    """The open connections that have asked it for a job. Their workers are idle or busy."""
+    """The open connections that have asked the queue for a job. Their workers are idle or busy."""
     oldest_ms: int | None = None
     last_served_ms: int | None = None
     unserved_ms: int | None = None

@@ -165,7 +165,7 @@ def _largest(
 
 
 def _joined(prefix: bytes, last: list[Usage], folders: list[Usage]) -> list[Usage]:
-    """Return the last folder of a page and those of the next, whose first may be the same."""
+    """Return the last folder of a page and the folders of the next, whose first may be the same."""
     if last and folders and folders[0].prefix.startswith(folder_of(prefix, last[0].prefix)):
         folders[0].add(last[0])
         folders[0].prefix = common_folder(last[0].prefix, folders[0].prefix)
@@ -316,7 +316,7 @@ class ClientSession(msgspec.Struct, frozen=True):
     ttl_ms: int
     locks: list[Place]
     bound_count: int
-    """How many keys are bound to it, with those of its locks."""
+    """How many keys are bound to the session, including the keys of its locks."""
     bound_keys: list[bytes]
     """The first of them that belong to no lock."""
 
@@ -362,7 +362,7 @@ def _most_used(counts: Iterable[KeyCount], limit: int) -> list[KeyCount]:
 
 
 def slow() -> Collection[Slow]:
-    """Read the slow requests of all nodes. Their times are those of this host's clock."""
+    """Read the slow requests of all nodes. Their times are on this host's clock."""
     now_ms = round(time.time() * 1_000)  # Not later: the step also waits for silent nodes.
     replies, unknown = yield from ask_all({"op": "inspect", "topic": "slow"})
     requests = [

@@ -1,7 +1,7 @@
 """Derives elections from the events of the nodes, and explains them in sentences.
 
-An election consists of all events since the last one was won. A sentence says only what these
-events tell: a node may break the rules.
+An election consists of all events since the previous election was won. A sentence says only what
+these events tell: a node may break the rules.
 """
 
 import re
@@ -43,7 +43,7 @@ class Election(msgspec.Struct, frozen=True, kw_only=True):
     """Why the winner started the election, as it reported."""
     votes: list[str]
     late: list[str] = []
-    """Nodes whose votes were not among those of the majority."""
+    """Nodes whose votes were not part of the majority."""
     refusals: dict[str, str] = {}
     """Nodes that refused the winner a vote or a pre-vote for this term, with the reasons."""
     rivals: list[str] = []
@@ -139,7 +139,7 @@ class Elections:
 def explain(election: Election, nodes: Sequence[str] = ()) -> list[str]:
     """Explain an election in sentences, the first of which is a headline.
 
-    ``nodes`` are all nodes of the cluster; those without an event are mentioned.
+    ``nodes`` are all nodes of the cluster; nodes without an event are mentioned.
     """
     leader = election.leader
     took_ms = election.won_ms - election.began_ms

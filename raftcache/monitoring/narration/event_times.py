@@ -53,7 +53,7 @@ class EventTimes:
         self._compared: set[str] = set()
         self._causes: dict[Message, tuple[float, float]] = {}
         """When messages were sent and votes were requested, by the clock of the node and as it is
-        shown. Of repeated ones, the first."""
+        shown. For a repeated message, the first time counts."""
         self._messages = _Causality(self._clocks)
         """When each message was sent, and when it was received."""
         self._steps = _Causality(self._clocks)

@@ -31,7 +31,7 @@ class HostClocks:
         self._is_current = True
 
     def observe(self, source: str, sent: float, target: str, received: float, now: float) -> None:
-        """Record a message. Both times are those of the clocks of its source and its target."""
+        """Record a message. The two times are on the clocks of its source and its target."""
         limit = received - sent - DRIFT * now
         link = (source, target)
         if limit >= self._limits.get(link, float("inf")):

@@ -46,7 +46,7 @@ class Rules:
 
 
 def narrate(event: Event) -> Line | None:
-    """Return the line of an event; None if it is not worth one, or of an unknown kind."""
+    """Return the line of an event; None if the event is unimportant, or of an unknown kind."""
     at_ms = event.get("t_ms")
     node = event.get("node", "")
     if not isinstance(at_ms, int | float) or not isinstance(node, str):

@@ -43,7 +43,7 @@ def _step_of(event: Mapping[str, Any]) -> int:
 
 
 class Narrator:
-    """Adds ``text`` to events that are worth a sentence, and an event ``election`` for each one."""
+    """Adds ``text`` to events that are worth a sentence, and an event for each election."""
 
     def __init__(self) -> None:
         self._elections = Elections()

@@ -29,7 +29,7 @@ _log = logging.getLogger("raftcache.node")
 
 
 class Credentials(NamedTuple):
-    """The credential of a node, and those that it trusts."""
+    """The credential of a node, and the credentials that the node trusts."""
 
     own: NodeKeys
     trusted: Trusted
@@ -50,7 +50,8 @@ class CredentialWatch:
         self._paths = [Path(folder) / TRUSTED_FILE, Path(folder) / node_file(name)]
         self._state = self._read_state()
         self.latest = self._read()
-        """Replaced after each change. While a file can't be used, the last ones stay valid."""
+        """Replaced after each change. While a file can't be used, the last credentials stay
+        valid."""
         threading.Thread(target=self._run, name="raftcache-keys", daemon=True).start()
 
     def _run(self) -> None:

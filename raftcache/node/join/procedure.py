@@ -133,7 +133,7 @@ def _discover(
 def _prepare(
     wanted: DiscoverySettings, saved: SnapshotReader, parent: ParentWatch
 ) -> RestoredSnapshot:
-    """Make the first snapshot of the cluster. The other nodes get it from this one."""
+    """Make the first snapshot of the cluster. The other nodes get it from this node."""
     logged = time.monotonic()
 
     def on_progress(what: str, share: float) -> None:

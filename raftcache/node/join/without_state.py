@@ -36,7 +36,7 @@ class JoinTarget(NamedTuple):
     known: tuple[Index, Configuration] | None = None
     """The newest configuration of the cluster that is known, and its index in the log."""
     may_leave: bool = False
-    """Whether it looks for another cluster when the members of this one are gone."""
+    """Whether the node looks for another cluster when the members of this cluster are gone."""
 
     @property
     def others(self) -> list[str]:

@@ -16,7 +16,7 @@ BUSY_MS_MAX = 10_000
 
 
 class BusyHeartbeats:
-    """Decides when they are due. ``now_us`` reads the clock of ``node.now_ms``."""
+    """Decides when heartbeats are due. ``now_us`` reads the clock of ``node.now_ms``."""
 
     def __init__(self, node: NodeContext, now_us: Callable[[], int]) -> None:
         self._node = node

@@ -30,8 +30,8 @@ class LeaseSetup(NamedTuple):
 def clock_id_of(boot_id: str, time_namespace: str, host: str) -> int:
     """Return a number that is equal for processes that certainly share a monotonic clock.
 
-    The boot id alone does not prove that: copies of a running virtual machine have the same one,
-    but other addresses, and the clock of a time namespace may stand still while the others run.
+    The boot id alone does not prove that: copies of a running virtual machine have the same boot
+    id, but other addresses, and the clock of a time namespace may stand still while the others run.
     """
     text = f"{boot_id or token_hex()} {time_namespace} {host}"
     return int.from_bytes(blake2b(text.encode(), digest_size=7).digest()) + 1

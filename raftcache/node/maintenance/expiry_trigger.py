@@ -1,7 +1,7 @@
 """Starts the expiry of keys and sessions while nobody writes.
 
 The store expires what is due whenever it applies an entry with a time stamp. If no write provides
-one, the leader proposes an empty entry. Such entries also free the keys of a large flush.
+such an entry, the leader proposes an empty entry. Such entries also free the keys of a large flush.
 """
 
 from raftcache.node.context import NodeContext
@@ -49,9 +49,9 @@ class Expiry:
             self._rest_ticks = node.raft.state.options.heartbeat_ticks
 
     def expire_overdue(self) -> None:
-        """Propose another entry at once if more keys were due than the last one could expire.
+        """Propose another entry at once if more keys were due than the last entry could expire.
 
-        It is replicated while the last one is applied, and requests are served between the two.
+        It is replicated while the last entry is applied, and requests are served between the two.
         """
         store = self._node.store
         if (
@@ -84,7 +84,7 @@ class Expiry:
         return has_backlog or not self._rest_ticks
 
     def _is_stored_by_majority(self, index: Index) -> bool:
-        """Return whether this turn commits the entry, or an earlier one has."""
+        """Return whether this turn commits the entry, or an earlier turn has."""
         state = self._node.raft.state
         stored = {voter: progress.match_index for voter, progress in state.progress.items()}
         stored[state.server_id] = state.persisted_index

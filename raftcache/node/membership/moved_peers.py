@@ -2,7 +2,7 @@
 
 Two processes with the data of one node could elect two leaders in the same term, or confirm entries
 that the other one lacks. So only one of them is heard. The process at the address in the log takes
-precedence. Another address counts when nothing has come from that one for a while.
+precedence. Another address counts when nothing has come from the logged address for a while.
 """
 
 from typing import NamedTuple

@@ -51,7 +51,7 @@ CALLER_MS = 5_000
 ASK_MS = 500
 """How often a node without a leader asks whether it is still a member."""
 SILENCES_BEFORE_ASKING = 3
-"""After how many election timeouts without a leader it asks."""
+"""After how many election timeouts without a leader a node asks whether it is a member."""
 
 
 class Announcement(NamedTuple):
@@ -94,7 +94,7 @@ class PeerRegistry:
         own = self.member(node.server_id)
         node.outbox.reply_to = own.peer_endpoint if own is not None else ""
         self.removed_message = ""
-        """Why this node is no member any more; empty while it is one."""
+        """Why this node is no longer a member; empty while it is a member."""
 
     def announce(self, announcement: Announcement) -> None:
         """Say where this node is, which may differ from what the log says."""
@@ -121,7 +121,7 @@ class PeerRegistry:
         )
 
     def endpoints(self) -> dict[ServerId, str] | None:
-        """Return the endpoint of each peer if one has changed since the last call, else None."""
+        """Return the endpoint of each peer if any has changed since the last call, else None."""
         state = self._node.raft.state
         callers = [(caller, endpoint) for caller, (endpoint, _) in self._unknown_peers.items()]
         contacts = self._contacts()
@@ -156,7 +156,7 @@ class PeerRegistry:
         return found or self._received[1].member(server_id)
 
     def is_second_process(self, source: ServerId, endpoint: str) -> bool:
-        """Return whether a message comes from another process than the one that is this peer."""
+        """Return whether a message comes from a second process that claims to be this peer."""
         logged = self._peers.get(source)
         if self._announced is None or logged is None or not endpoint:
             return False
@@ -399,7 +399,7 @@ class PeerRegistry:
         elif answer.verdict == "copy":
             raise WrongDirectory(
                 f"{answer.message.replace('tcp://', '')} runs with the same data: this directory "
-                f"is an old one or a copy. To add a node, use an empty one and another name"
+                f"is outdated or a copy. To add a node, use an empty directory and another name"
             )
 
     def _on_removed(self, how: str) -> None:
@@ -430,7 +430,7 @@ def read_join_frame(data: bytes, cluster_id: str | None, dropped: Counter[str]) 
 
 
 def recent_callers(heard: dict[str, int], now_ms: int) -> dict[str, int]:
-    """Return those of the nodes that were heard within :data:`CALLER_MS`, with their times."""
+    """Return the given nodes that were heard within :data:`CALLER_MS`, with their times."""
     return {caller: ms for caller, ms in heard.items() if now_ms < ms + CALLER_MS}
 
 

@@ -35,12 +35,12 @@ class EvictableKeys:
         self._source = (node.store, False, node.limits.never_evict)
         """The store of the index, which a snapshot replaces, and the settings that it follows."""
         self._cursor: bytes | None = None
-        """The index lacks keys after this one; None: it is complete."""
+        """The index lacks keys after this key; None: the index is complete."""
         self._staged: dict[int, StagedKeys] = {}
         """The transactions that have needed evictions, by their numbers."""
 
     def summarize(self, keys: Iterable[bytes]) -> list[KeySummary]:
-        """Return those of these keys that are evictable."""
+        """Return the evictable keys among the given keys."""
         store = self._node.store
         timed = self.is_volatile
         if prefixes := self._node.limits.protected_prefixes:

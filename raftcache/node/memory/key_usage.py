@@ -30,14 +30,14 @@ class KeyUsage:
         self._node = node
         self._lru = LruEstimate()
         self._lfu: LfuEstimate | None = None
-        """Only a leader with an LFU policy has one."""
+        """Only a leader with an LFU policy has this table."""
         self._reads: list[bytes] = []
         self._seen_rev = node.store.store_rev
         """The writes up to this revision are processed."""
         self._counts_reads = False
         self.evictable = EvictableKeys(node)
         self.candidates: dict[bytes, KeySummary] = {}
-        """The keys to evict next, the least useful one last. Those that are read are removed."""
+        """The keys to evict next, the least useful one last. Keys that are read are removed."""
 
     def on_read(self, key: bytes) -> None:
         """Record that a key was read, on this node or on another one."""

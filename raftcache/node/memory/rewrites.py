@@ -1,7 +1,7 @@
 """Estimates what copies, appends and sums cost, which depends on the values that they will find.
 
-The store does not have those yet if earlier commands of the same request, of the same entry or of
-an entry that is not applied write them. So the lengths of values are followed through these
+The store does not have these values yet if earlier commands of the same request, of the same entry
+or of an entry that is not applied write them. So the lengths of values are followed through these
 commands. Conditions and deletions are ignored: an estimate may be too high.
 
 The copy of a collection shares its pages, so it rewrites nothing, but counts with its whole size.
@@ -126,7 +126,8 @@ class Rewrites:
 
     def __init__(self, command: Any, store: Memory, earlier: list[Lengths]) -> None:
         self.size_bytes = 0
-        """The bytes that it writes and does not contain. Its time and garbage grow with them."""
+        """The bytes that the command writes and does not contain. Its time and garbage grow with
+        them."""
         self.more_growth = 0
         """The memory that its copies and sums may need beyond the ``growth`` of the command."""
         self.lengths = Lengths()

@@ -89,7 +89,7 @@ class ForwardedRequests:
     """Requests that were forwarded to a leader, by number.
 
     The numbers continue from ``last_number``, which differs for each process of a node. So a late
-    reply to an earlier process is not taken for a reply to this one.
+    reply to an earlier process is not taken for a reply to this process.
     """
 
     def __init__(self, last_number: int) -> None:
@@ -152,8 +152,8 @@ class ForwardedRequests:
 class HeldBytes:
     """Limits the size of waiting requests, without counting each one that is answered.
 
-    Requests are added up as they arrive. When the sum reaches the limit, those that still wait
-    are counted again, but at most once in a millisecond.
+    Requests are added up as they arrive. When the sum reaches the limit, the requests that still
+    wait are counted again, but at most once in a millisecond.
 
     Args:
         bytes_max: the limit.

@@ -19,7 +19,7 @@ from raftcache.store.state.history import change_size
 from raftcache.store.state.open_transactions import WRITTEN_BYTES_MAX
 
 HISTORIES_MAX: Final = 10_000
-"""How many keys and prefixes have a history; those that were requested last."""
+"""How many keys and prefixes have a history; the most recently requested are kept."""
 IDLE_MS: Final = 3_600_000
 """How long a history is kept without a request."""
 CHANGE_BYTES: Final = 300
@@ -38,9 +38,9 @@ class _History:
     after_rev: int
     """All changes after this revision are kept."""
     requested_rev: int = 0
-    """The revision of the store at the last request,"""
+    """The revision of the store at the last request."""
     requested_ms: int = 0
-    """and its time."""
+    """The time of that request."""
     changes: list[Change] = field(default_factory=list)
     size_bytes: int = 0
 
@@ -73,7 +73,7 @@ class WatchHistories:
         return history.changes[bisect_left(history.changes, from_rev, key=_rev) :]
 
     def keep(self, watch: Watch, from_rev: int, changes: list[Change], now_ms: int) -> None:
-        """Keep the changes of a watch from now on; ``changes`` are those since ``from_rev``.
+        """Keep the changes of a watch from now on; ``changes`` are the changes since ``from_rev``.
 
         Assumes that all changes so far were recorded.
         """
@@ -157,7 +157,7 @@ class WatchHistories:
             self._drop(name)  # No watcher can continue with it.
 
     def _limit_total(self) -> None:
-        """Keep the limits of all histories together. Those of busy keys are shortened first."""
+        """Keep the limits of all histories together. Shorten the histories of busy keys first."""
         histories = self._histories
         if len(histories) > HISTORIES_MAX:
             self._drop(next(iter(histories)))

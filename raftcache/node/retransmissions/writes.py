@@ -1,7 +1,7 @@
 """Keeps repeated writes out of the log.
 
 A repetition waits for the entry of its original, or gets the result of it. This only saves work
-during an overload: one that reaches the log is recognised by the state machine.
+during an overload: a repetition that reaches the log is recognised by the state machine.
 """
 
 from collections.abc import Hashable, Iterable, Iterator
@@ -97,7 +97,7 @@ class ProposedTable:
     def join(self, requests: list[Pending], term: Term) -> tuple[list[Pending], list[Pending]]:
         """Let repeated requests wait for the entry of ``term`` that holds the original.
 
-        Return the others in two lists: those to propose now, and those that repeat one of these.
+        Return the other requests in two lists: requests to propose now, and their repetitions.
         """
         new: list[Pending] = []
         again: list[Pending] = []

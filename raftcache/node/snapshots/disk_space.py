@@ -28,7 +28,7 @@ class UnfinishedFile(NamedTuple):
 
     size_bytes: int
     submitted_bytes: int
-    """How much of it will be written without a further look at the space."""
+    """How much of the log will be written without a further look at the space."""
     written_bytes: int
 
 
@@ -38,7 +38,8 @@ class Space(NamedTuple):
     free_bytes: int
     """With the files that are there now."""
     room_bytes: int
-    """Beside the newest snapshot and the whole next one, once older ones are removed."""
+    """The room beside the newest snapshot and the whole next snapshot, once older snapshots are
+    removed."""
     is_short: bool
     """The file system is too small or too full for snapshots of this much data."""
 
@@ -209,7 +210,7 @@ class DiskSpace:
         return index < max(self._stored, default=0)
 
     def on_stored(self, stored: StoredSnapshot) -> None:
-        """Count the snapshot that the state rests on, and remove those that are too many."""
+        """Count the snapshot that the state rests on, and remove surplus snapshots."""
         self.count(stored)
         self._retain(self.sizing.snapshots_kept, verify=False)
 

@@ -43,7 +43,8 @@ HEAD_START_SHARE = 0.05
 SECONDS_PER_APPLIED_SECOND = 3
 """A snapshot gets at least this many times as much time as the entries that are applied."""
 HEAD_START_SECONDS = 1.0
-"""How much of that time it does not claim, so that a short snapshot never delays entries."""
+"""How much of that time a snapshot does not claim, so that a short snapshot never delays
+entries."""
 STEP_SECONDS_MAX = 0.15
 """A longer slice or entry counts only this much, because the process may have been paused."""
 

@@ -6,9 +6,9 @@ next. The rest is freed, whatever the newest snapshot contains. A follower that 
 a snapshot, which is taken if necessary (``send``). The log on disk stays until snapshots replace
 it.
 
-A turn frees little more than was added since the last one, because freeing many entries at once
-takes long. Memory is returned to the system only if it was needed for a while and is not needed
-now, because allocating it again takes time, too.
+A turn frees little more than was added since the previous turn, because freeing many entries at
+once takes long. Memory is returned to the system only if it was needed for a while and is not
+needed now, because allocating it again takes time, too.
 """
 
 from collections.abc import Callable
@@ -20,9 +20,9 @@ from raftcache.raft.types import Index
 
 ENTRY_OVERHEAD_BYTES = 64
 CUT_BYTES = 2 * 1024 * 1024
-"""How much a tick frees, in addition to what was applied since the last one."""
+"""How much a tick frees, in addition to what was applied since the previous tick."""
 GIVE_BACK_BYTES = 8 * 1024 * 1024
-"""How much must be free and unused before it is returned to the system."""
+"""How much memory must be free and unused before it is returned to the system."""
 
 
 class LogTrimmer:

@@ -24,9 +24,11 @@ from .setup import SnapshotSetup
 from .take import LogRetention, Snapshots, position_of
 
 WINDOW_CHUNKS = 64
-"""How many chunks may be unacknowledged for each follower. This limits the cost of a slow one."""
+"""How many chunks may be unacknowledged for each follower. This limits the cost of a slow
+follower."""
 QUIET_TICKS_MAX = 20
-"""After how many ticks without an acknowledgement the sender returns to the last one."""
+"""After how many ticks without an acknowledgement the sender returns to the last acknowledged
+chunk."""
 CONTACT_TICKS_MAX = 100
 """After how many ticks without any message a follower counts as gone. Until it returns nothing is
 sent to it, and no log is kept for it."""
@@ -167,8 +169,8 @@ class SnapshotSender:
     def retention(self) -> LogRetention:
         """Return how much of the log must stay so that no follower needs another snapshot at once.
 
-        These are the entries after each snapshot that is being taken for one or sent, and those
-        that a follower lacks after it has installed one.
+        These are the entries after each snapshot that is being taken for a follower or sent, and
+        the entries that a follower lacks after it has installed a snapshot.
         """
         if not self._is_active and self._awaited is None:
             return LogRetention(None, 0)

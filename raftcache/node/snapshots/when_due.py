@@ -21,7 +21,8 @@ from .setup import SnapshotSetup
 BEHIND_ENTRIES = 64
 """A node that has more committed entries to apply is catching up, mostly after a start."""
 BEHIND_FACTOR = 8
-"""While it is catching up, a snapshot is due after this many times the usual amount of log."""
+"""While the node is catching up, a snapshot is due after this many times the usual amount of
+log."""
 GROWTH_MAX = 1.5
 """While the data grows, the next snapshot is expected to be up to this many times as large."""
 START_FACTOR = 2.6

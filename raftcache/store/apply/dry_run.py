@@ -31,7 +31,7 @@ class Effect(NamedTuple):
 
     growth: int
     changes: dict[bytes, int]
-    """The growth of each key that it changes."""
+    """The growth of each key that the command changes."""
 
 
 def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Any) -> Effect:
@@ -91,4 +91,4 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     Txn: _txn,
     IdempotentCommand: _once,
 }
-"""Those that would change the keyspace itself are replaced."""
+"""The handlers that would change the keyspace itself are replaced."""

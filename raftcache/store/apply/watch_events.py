@@ -1,8 +1,8 @@
 """Creates the events of watches from the changes in the history.
 
-- The history keeps the record *before* each change. The record after a change is the one before the
-  next change of the same key, or the present one. So events are created from the newest change
-  back.
+- The history keeps the record *before* each change. The record after a change is the record before
+  the next change of the same key, or the current record. So events are created from the newest
+  change back.
 - A result never ends within a revision.
 - Events depend on the log alone, so a watch can continue at any server. The length of the history
   is a function of the log too (``keyspace``). A server may know enough about earlier changes to

@@ -79,7 +79,7 @@ def set_value(
     ttl_ms: int = 0,
     session: int = 0,
 ) -> SingleResult:
-    """Store a value if the conditions hold; the last three parameters are those of a record."""
+    """Store a value if the conditions hold; the last three parameters are fields of a record."""
     key = command.key
     view = context.view
     before = view.get(key)
@@ -261,7 +261,7 @@ def increment_float(context: ExecutionContext, command: IncrFloat) -> SingleResu
 
 
 def copy(context: ExecutionContext, command: Copy) -> SingleResult:
-    """Store the value and the deadline of a key under another one."""
+    """Store the value and the deadline of a key under another key."""
     view = context.view
     key = command.key
     target = command.target

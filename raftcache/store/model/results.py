@@ -215,11 +215,11 @@ class NextJobResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
 class Failure(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
     """The operation was refused and has changed nothing.
 
-    ``error`` is the code in the reply. For ``conflict``, ``mod_rev`` and ``value`` are the present
-    ones of the key (0 and None: it does not exist); ``value_omitted``: the value is too large to
-    return. For ``compacted``, ``oldest`` is the oldest revision that can still be read. For
-    ``overloaded``, ``retry_after_ms`` says when to try again. For ``wrong_type``, ``value`` is
-    the name of the key's type, if that is the reason.
+    ``error`` is the code in the reply. For ``conflict``, ``mod_rev`` and ``value`` are the current
+    revision and value of the key (0 and None: it does not exist); ``value_omitted``: the value is
+    too large to return. For ``compacted``, ``oldest`` is the oldest revision that can still be
+    read. For ``overloaded``, ``retry_after_ms`` says when to try again. For ``wrong_type``,
+    ``value`` is the name of the key's type, if that is the reason.
     """
 
     error: str

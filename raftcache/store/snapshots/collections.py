@@ -48,7 +48,7 @@ class _Stored(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unk
     last_id: bytes | None
     trees: list[list[bytes]]
     removals: Removals | None = None
-    """It is left out if it is None, because versions before 9 do not know this field."""
+    """The field is left out if it is None, because versions before 9 do not know this field."""
 
 
 _encode: Final = msgspec.msgpack.Encoder().encode

@@ -146,7 +146,7 @@ class SessionSnapshot:
 
 
 class SessionLoader:
-    """Restores a table from slices. ``refuse`` is called with what is wrong with one."""
+    """Restores a table from slices. ``refuse`` is called with what is wrong with a slice."""
 
     def __init__(self, sessions: Sessions, refuse: Callable[[str], NoReturn]) -> None:
         self._sessions = sessions

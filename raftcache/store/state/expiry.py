@@ -26,8 +26,8 @@ RUN_ENTRIES: Final = 256
 RUN_ENTRIES_MIN: Final = 16
 """The entries of a run that has shrunk to this size are moved, because a run takes memory too."""
 AHEAD_MS: Final = 3_000
-"""This long before most entries of a run are due, those with later deadlines are moved. If very
-many had the same time, moving them only then would block the server."""
+"""This long before most entries of a run are due, the entries with later deadlines are moved. If
+very many had the same time, moving them only then would block the server."""
 AHEAD_ENTRIES: Final = 1_024
 """How many entries one call of :meth:`DeadlineIndex.prepare` examines for that."""
 _SHRINK_STEP: Final = 64
@@ -43,7 +43,7 @@ class _Run(msgspec.Struct, gc=False):
     keys: list[bytes]
 
     def position(self, time_ms: int, key: bytes) -> int:
-        """Return how many entries are before this one."""
+        """Return how many entries are before the given entry."""
         start = bisect_left(self.times_ms, time_ms)
         return bisect_left(self.keys, key, start, bisect_right(self.times_ms, time_ms, start))
 

@@ -57,19 +57,20 @@ class OpenTransaction:
     databases: tuple[int, ...]
     is_read_only: bool
     time_ms: int
-    """The cluster time at which it began. Time is frozen at this value inside the transaction."""
+    """The cluster time at which the transaction began. Time is frozen at this value inside the
+    transaction."""
     renewed_ms: int
     growth: dict[bytes, int]
     """How much memory a commit would add, by the prefix of each database."""
     reserved: dict[bytes, int]
     """The part of ``growth`` that earlier steps have reserved. It counts as used memory."""
     written_bytes: int = 0
-    """The size of the strings and messages that it has staged."""
+    """The size of the strings and messages that the transaction has staged."""
     pre_image_bytes: int = 0
     has_waiters: bool = False
     """Whether a database lock has blocked any request since this transaction began."""
     counts_pages: bool = False
-    """Whether it follows the rules of version 9, which use the next two fields."""
+    """Whether the transaction follows the rules of version 9, which use the next two fields."""
     element_growth: int = 0
     """How much memory the staged collections add, less the collections that they replace."""
     replaced_bytes: dict[bytes, int] = field(default_factory=dict)
@@ -83,7 +84,8 @@ class OpenTransaction:
     messages: list[tuple[bytes, Record]] = field(default_factory=list)
     """The keys of channels and the published messages, in order."""
     expired: dict[bytes, None] = field(default_factory=dict)
-    """The staged keys that it has removed because their deadlines had passed before it began."""
+    """The staged keys that the transaction has removed because their deadlines had passed before it
+    began."""
     hidden: OrderedKeys = field(default_factory=OrderedKeys)
     added: OrderedKeys = field(default_factory=OrderedKeys)
     unindexed: set[bytes] = field(default_factory=set)

@@ -83,7 +83,7 @@ class Session:
     renewed_ms: int
     """The cluster time of the last keepalive."""
     ack: int = 0
-    """Every ``seq`` up to this one is acknowledged. It never falls."""
+    """Every ``seq`` up to this number is acknowledged. It never falls."""
     replies: dict[int, CachedReply] = field(default_factory=dict)
     """The cached replies above ``ack``, by ``seq``."""
     runs: deque[CachedReplyRange] = field(default_factory=deque)

@@ -5,8 +5,8 @@ A mutation with a session and a sequence number (``seq``) is executed once, howe
 
 - The table is replicated state: a session ends with the same log entry on every server. A session
   is never dropped early to free memory.
-- ``seq`` identifies a mutation, and implies no order. Those in (ack, ack + WINDOW] are executed
-  once, in any order. Lower ones are never executed.
+- ``seq`` identifies a mutation, and implies no order. Numbers in (ack, ack + WINDOW] are executed
+  once, in any order. Lower numbers are never executed.
 - Failures are cached like successes: a retry must return the same result.
 - Results of operations on collections are always cached, because a popped element exists nowhere
   else. ``result_limits`` limits them.
@@ -117,7 +117,7 @@ class Sessions:
             self.floor_ms = time_ms
 
     def begin(self, ttl_ms: int, time_ms: int, step: int = 1) -> int | None:
-        """Begin a session and return its id, ``step`` after the last one; None: it is full."""
+        """Begin a session; return its id (the last id plus ``step``), or None if none fits."""
         limits = self.limits
         if len(self._table) >= limits.sessions or self.size_bytes >= limits.table_bytes:
             return None
@@ -143,7 +143,7 @@ class Sessions:
         session.opened_ms = opened_ms
 
     def names(self) -> list[tuple[int, str, int]]:
-        """Return the arguments of :meth:`name` for each session that has one."""
+        """Return the arguments of :meth:`name` for each session that has a name."""
         sessions = self._table.values()
         return [
             (session.session_id, session.client, session.opened_ms)

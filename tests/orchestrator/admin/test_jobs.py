@@ -234,7 +234,7 @@ def test_a_queue_that_exists_is_refused(start, key):
     [
         ([Row(b"a", b""), *earlier_export(2)[:2]], "cut off"),
         (earlier_export(1)[::2], "cut off"),
-        ([Row(COUNTER, b"x")], "no number"),
+        ([Row(COUNTER, b"x")], "not a number"),
     ],
 )
 def test_a_queue_that_is_cut_off_or_has_a_wrong_counter_is_refused(start, rows, message):

@@ -243,7 +243,7 @@ def test_probability_is_a_number_or_a_percentage(text: str, chance: float) -> No
 
 @pytest.mark.parametrize("text", ["2", "-1", "101%", "ten", "", "nan"])
 def test_invalid_probability_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="is no chance"):
+    with pytest.raises(ValueError, match="is not a probability"):
         probability(text)
 
 

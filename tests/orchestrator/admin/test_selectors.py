@@ -71,7 +71,7 @@ def test_unsatisfiable_selector_is_refused() -> None:
 
     with pytest.raises(NoQuorum, match="there is no leader now"):
         resolve(["leader"], lonely)
-    with pytest.raises(UsageError, match="no leader before the present one is known"):
+    with pytest.raises(UsageError, match="no previous leader is known"):
         resolve(["old-leader"], lonely)
     with pytest.raises(UsageError, match="majority selects 2 nodes, but only 1 match"):
         resolve(["majority"], lonely)

@@ -92,7 +92,10 @@ def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> Non
         (["isolate", "n1", "--in", "--out"], "argument --out: not allowed with argument --in"),
         (["link", "n1"], "a link has two ends; 1 named here"),
         (["link", "n1", "n2"], "which fault? --drop, --delay,"),
-        (["link", "n1", "n2", "--drop", "2"], "argument --drop: '2' is no chance; use 0 to 1"),
+        (
+            ["link", "n1", "n2", "--drop", "2"],
+            "argument --drop: '2' is not a probability; use 0 to 1",
+        ),
         (["link", "a", "b", "--drop", "1", "--type", "Vote"], "argument --type: no message is"),
         (["kill"], "the following arguments are required: NODES"),
         (["chaos"], "the following arguments are required: run|list"),
@@ -114,7 +117,7 @@ def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> Non
         (["set", "a", "b", "--ttl", "30"], "argument --ttl: 30 of what? Write 30ms or 30s"),
         (
             ["set", "a", "b", "--ttl", "0s"],
-            "argument --ttl: a key lives for a millisecond at least",
+            "argument --ttl: a time to live must be at least a millisecond",
         ),
         (
             ["set", "a", "b", "--if-rev", "-1"],
@@ -153,7 +156,7 @@ def test_every_verb_suggests_up_before_the_first_start(
     assert main(verb.split()) == 69
 
     assert capsys.readouterr().err == (
-        "bin/cluster: there is no cluster here yet\n  bin/cluster up   makes one\n"
+        "bin/cluster: there is no cluster here yet\n  bin/cluster up   creates a cluster\n"
     )
     assert not (empty_folder / ".cluster").exists()
 
@@ -199,7 +202,7 @@ def test_a_good_file_is_checked(empty_folder: Path, capsys: Captured) -> None:
             b'{"identity": {"cluster_id": "x", "node_id": "n1"}}',
             "names the node of a data directory",
         ),
-        (b"\x7fELF\0\0", "is no text"),
+        (b"\x7fELF\0\0", "is not text"),
     ],
 )
 def test_check_identifies_a_file_of_another_kind(

@@ -43,7 +43,7 @@ REFUSALS = [
         ),
     ),
     ("hosts: [n1, n1]", "1:8: hosts: n1 is here twice; each node needs a host of its own"),
-    ("hosts: [10.0.0.256]", "1:8: hosts: '10.0.0.256' is no IPv4 address"),
+    ("hosts: [10.0.0.256]", "1:8: hosts: '10.0.0.256' is not an IPv4 address"),
     ("hosts: [0.0.0.0]", "1:8: hosts: 0.0.0.0 is not the address of a host"),
     # Shapes.
     ("- a", "1:1: expected settings, such as `nodes: 3`"),
@@ -61,7 +61,7 @@ REFUSALS = [
     ("nodes:", "1:7: nodes: the value is missing; expected a whole number from 1 to 25"),
     (
         "nodes: no",
-        "1:8: nodes: 'no' is a truth value in YAML; expected a whole number from 1 to 25",
+        "1:8: nodes: 'no' is a boolean in YAML; expected a whole number from 1 to 25",
     ),
     (
         f"nodes: {'9' * 100}",
@@ -84,7 +84,7 @@ REFUSALS = [
     # Names and words.
     (
         "cluster: no",
-        "1:10: cluster: 'no' is a truth value in YAML; put it in quotes if it is a name",
+        "1:10: cluster: 'no' is a boolean in YAML; put it in quotes if it is a name",
     ),
     (
         "cluster: a b",
@@ -107,7 +107,7 @@ REFUSALS = [
         "host: 0.0.0.0",
         ("1:7: host: 0.0.0.0 is not a loopback address; all nodes run on this host, use 127.0.0.1"),
     ),
-    ("host: example", "1:7: host: 'example' is no IPv4 address; use 127.0.0.1"),
+    ("host: example", "1:7: host: 'example' is not an IPv4 address; use 127.0.0.1"),
     # Durations and sizes.
     ("raft: {heartbeat: 50}", "1:19: raft.heartbeat: 50 of what? Write 50ms or 50s"),
     (
@@ -131,7 +131,7 @@ REFUSALS = [
         "raft: {election_timeout: 300ms-200ms}",
         (
             "1:26: raft.election_timeout: 300ms-200ms is empty; "
-            "the second must be the longer, as in 150ms-300ms"
+            "the second duration must be longer, as in 150ms-300ms"
         ),
     ),
     (
@@ -191,7 +191,7 @@ REFUSALS = [
     ),
     (
         "gateway: {http: 7480}",
-        "1:17: gateway.http: '7480' is no address and port; use 127.0.0.1:7480 or auto",
+        "1:17: gateway.http: '7480' is not an address and port; use 127.0.0.1:7480 or auto",
     ),
     (
         "gateway: {http: '0.0.0.0:7480'}",
@@ -219,7 +219,7 @@ REFUSALS = [
     (
         "gateway: {http: auto, names: [cache.example, 'a:80']}",
         (
-            "1:30: gateway.names: 'a:80' is no host name; use names without a port, such as "
+            "1:30: gateway.names: 'a:80' is not a host name; use names without a port, such as "
             "[cache.example, 192.0.2.7]"
         ),
     ),
@@ -236,13 +236,13 @@ REFUSALS = [
     ),
     (
         "gateway: {http: '127.0.0.2:7480'}",
-        "1:17: gateway.http: the cluster lives at 127.0.0.1; use 127.0.0.1:7480",
+        "1:17: gateway.http: the cluster listens on 127.0.0.1; use 127.0.0.1:7480",
     ),
     # Unsupported YAML.
     ("raft:\n\theartbeat: 3ms", "2:1: a tab; YAML is indented with spaces only"),
     ("x: &a 1\ny: *a", "1:4: an anchor (&name); write the value out where it is needed"),
     ("*a", "1:1: an alias (*name); write the value out instead"),
-    ("nodes: !!python/object:os.system 3", "1:8: a tag (!name); only plain values are taken"),
+    ("nodes: !!python/object:os.system 3", "1:8: a tag (!name); only plain values are allowed"),
     ("nodes: 3\n---\nnodes: 4", "2:1: a second document; there can be only one"),
     ("[" * 10_000, "1:21: nested more than 20 levels deep"),
     ("{a: " * 10_000, "1:81: nested more than 20 levels deep"),
@@ -279,22 +279,22 @@ REFUSALS = [
     ("```yaml\nnodes: 3\n```", "1:1: ``` belongs to Markdown; delete this line"),
     (
         "nodes: 3\n<<<<<<< HEAD\nrestart: never\n=======\nrestart: on-crash\n>>>>>>> other\n",
-        "2:1: a merge conflict; keep one of its versions and delete the marks",
+        "2:1: a merge conflict; keep one of its versions and delete the conflict markers",
     ),
     (
         "<<<<<<< HEAD\nnodes: 3\n=======\nnodes: 5\n>>>>>>> other\n",
-        "1:1: a merge conflict; keep one of its versions and delete the marks",
+        "1:1: a merge conflict; keep one of its versions and delete the conflict markers",
     ),
     (
         "raft:\n  heartbeat: 5ms\n election_timeout: 1s-2s",
-        "3:2: the indentation is not that of the lines above",
+        "3:2: the indentation differs from the lines above",
     ),
     (
         "raft:\n  heartbeat: 5ms\n   election_timeout: 1s-2s",
-        "3:4: the indentation is not that of the lines above",
+        "3:4: the indentation differs from the lines above",
     ),
-    ("nodes: 3\n  cluster: x", "2:3: the indentation is not that of the lines above"),
-    ("  nodes: 3\ncluster: x", "2:1: the indentation is not that of the lines above"),
+    ("nodes: 3\n  cluster: x", "2:3: the indentation differs from the lines above"),
+    ("  nodes: 3\ncluster: x", "2:1: the indentation differs from the lines above"),
     ("nodes:3\ncluster: x", "1:7: a space is missing after `nodes:`"),
     (b"nodes: 3\n\xff", "2:1: this line is not UTF-8; save the file as UTF-8"),
     (b"#" * 1_000_001, "1:1: 1,000,001 bytes; a configuration has at most 1 MB"),

@@ -222,7 +222,9 @@ def test_a_node_is_added_where_only_one_other_has_its_file(folder: CredentialFol
 
     for name in ("n2", "n3"):
         (folder.path / f"node-{name}.json").unlink()
-    with pytest.raises(BadConfiguration, match="only those have the secret key of the cluster"):
+    with pytest.raises(
+        BadConfiguration, match="only node files have the secret key of the cluster"
+    ):
         folder.add_node("n4")
 
 

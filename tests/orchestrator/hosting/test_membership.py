@@ -460,7 +460,7 @@ def test_a_replacement_needs_a_quorum_of_others(
     if allowed:
         assert plan_replacement(state, seen(state, *down), "n3", "replace").replaced == ["n3"]
     else:
-        with pytest.raises(NoQuorum, match="it takes 2 others to replace n3"):
+        with pytest.raises(NoQuorum, match="it takes 2 other nodes to replace n3"):
             plan_replacement(state, seen(state, *down), "n3", "replace")
 
 
@@ -472,7 +472,7 @@ def test_names_of_removed_nodes_are_reused_up_to_the_limit() -> None:
 
     assert change.added == ["n2", "n5"]
     assert [record.client.rpartition(":")[2] for record in records] == ["7402", "7405"]
-    with pytest.raises(UsageError, match=f"at most {NODES_MAX} nodes; this one has 23"):
+    with pytest.raises(UsageError, match=f"at most {NODES_MAX} nodes; this cluster has 23"):
         plan_addition(state, 3, "add")
     del state.nodes[2:]
     assert growing(state, None)[0].added == ["n2", "n4"]

@@ -31,7 +31,7 @@ NOT_IN_SCHEMA = (
     "here twice",
     "after the colon",
     "among the ports",
-    "the cluster lives at",
+    "the cluster listens on",
     "so it needs `gateway.tls`",
     "HTTPS needs a certificate and its key",
     "every request needs a token",
@@ -40,7 +40,7 @@ NOT_IN_SCHEMA = (
     "an alias",
     "a tag",
     "a second document",
-    "is no IPv4 address",
+    "is not an IPv4 address",
     "is not the address of a host",
 )
 """What a schema can't express: bounds of values with units, and rules for two keys or for YAML."""

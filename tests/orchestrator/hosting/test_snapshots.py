@@ -332,7 +332,7 @@ def test_the_log_of_the_last_node_with_data_can_be_saved(tmp_path: Path) -> None
         with pytest.raises(NoQuorum, match="without a majority") as caught:
             save_snapshot(paths, target, node="n2")
         assert "--offline --from n2" in caught.value.hint
-        with pytest.raises(UsageError, match="this one runs"):
+        with pytest.raises(UsageError, match="this cluster is running"):
             save_snapshot(paths, target, node="n2", offline=True)
         cluster.down()
         with pytest.raises(UsageError, match="no node 'n9'"):

@@ -244,7 +244,7 @@ def test_cluster_yaml_is_looked_for_upward(tmp_path: Path, monkeypatch: pytest.M
     ("make", "message"),
     [
         (lambda folder: (folder / "cluster.yaml").mkdir(), "this is a folder"),
-        (lambda folder: (folder / "cluster.yaml").symlink_to("x"), "this link leads nowhere"),
+        (lambda folder: (folder / "cluster.yaml").symlink_to("x"), "this symbolic link is broken"),
         (lambda folder: (folder / "cluster.yml").touch(), "mv cluster.yml cluster.yaml"),
         (lambda folder: (folder / "Cluster.yaml").touch(), "mv Cluster.yaml cluster.yaml"),
     ],

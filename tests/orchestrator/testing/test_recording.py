@@ -77,7 +77,7 @@ def test_a_lost_write_fails_the_test_and_leaves_the_history(
 
 def test_history_is_refused_while_an_operation_is_in_flight(recording: Recording) -> None:
     """The missing operation could be the write that explains a read."""
-    with pytest.raises(AssertionError, match=r"still at work .c1: set 'a'.: join the threads"):
+    with pytest.raises(AssertionError, match=r"a call in progress .c1: set 'a'.: join the threads"):
         recording.record("c1", "set", "a", Arguments(), recording.history, lambda _: Result())
 
 

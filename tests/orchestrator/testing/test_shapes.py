@@ -36,7 +36,7 @@ def test_equal_options_give_equal_shapes() -> None:
 @pytest.mark.parametrize(
     ("arguments", "options", "message"),
     [
-        ((5,), {}, "takes names only, not 5: for example"),
+        ((5,), {}, "takes only keyword arguments, not 5: for example"),
         ((), {"durabilty": "memory"}, "did you mean durability"),
         ((), {"nodes": 0}, "nodes=0: expected a number from 1"),
         ((), {"nodes": "3"}, "nodes='3': expected a number"),

@@ -26,7 +26,7 @@ def test_process_bound_objects_cannot_be_copied(kind, how):
         made = {name: client.recipe(name, "l") for name in ("Lock", "Election")}
         held = made["Lock"].acquire()
         for thing, instead in (
-            (client.inner, f"create one there, with the endpoints {nodes[0].endpoint}"),
+            (client.inner, f"create a client there, with the endpoints {nodes[0].endpoint}"),
             (client.inner.watch("k", from_rev=1), "create a client there"),
             (
                 made["Lock"].inner,

@@ -49,7 +49,7 @@ def test_an_unknown_option_is_logged_once_without_its_value(make, caplog, name, 
 
     [message] = caplog.messages
     assert f"option {name} has no effect" in message
-    assert message.endswith(f"the nearest known one is {nearest}")
+    assert message.endswith(f"the nearest known option is {nearest}")
     assert "secret" not in message
 
 

@@ -157,7 +157,7 @@ def test_a_port_in_use_is_refused(tmp_path: Path) -> None:
 
 
 def test_a_name_that_no_host_can_have_is_refused() -> None:
-    with pytest.raises(ListenError, match="is no name of a host"):
+    with pytest.raises(ListenError, match="is not a host name"):
         ProbeServer("n1..example:0", "ipc:///nowhere", lambda: True)
 
 

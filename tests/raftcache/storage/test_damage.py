@@ -145,7 +145,7 @@ def with_second(disk: ScriptedDisk) -> ScriptedDisk:
         (encode_batches([batch(entry(5))]), "entry 5 follows entry 1"),
         (encode_batches([batch(entry(0))]), "entry 0 follows entry 1"),
         (encode_batches([batch(entry(2), entry(4))]), "not contiguous"),
-        (encode_batches([batch(term=1)]), "the term falls"),
+        (encode_batches([batch(term=1)]), "the term decreases"),
     ],
 )
 def test_invalid_frame_with_a_valid_checksum_is_refused(payload: bytes, says: str) -> None:

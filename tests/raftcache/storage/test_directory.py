@@ -53,7 +53,7 @@ OTHER_CLUSTER = "f" * 32
     ("cluster_id", "node_id", "incarnation", "says"),
     [
         (OTHER_CLUSTER, "n1", 1, "can't serve node n1 of cluster ffff"),
-        (CLUSTER_ID, "n2", 1, "is of node n1#1 of cluster 0123456789abcdef"),
+        (CLUSTER_ID, "n2", 1, "belongs to node n1#1 of cluster 0123456789abcdef"),
         (CLUSTER_ID, "n1", 2, "never takes over the state of another"),
     ],
 )
@@ -128,8 +128,8 @@ def test_segments_of_others_and_under_wrong_names_are_refused() -> None:
     bootstrap(DIRECTORY, identity(cluster_id=OTHER_CLUSTER), segment_bytes=4096, files=other)
 
     for name, data, says in [
-        (segment_path(1), second, "is segment 2 under another's name"),
-        (segment_path(2), first, "is segment 1 under another's name"),
+        (segment_path(1), second, "is segment 2 under the name of another segment"),
+        (segment_path(2), first, "is segment 1 under the name of another segment"),
         (segment_path(1), other.content(segment_path()), f"of cluster {OTHER_CLUSTER}"),
     ]:
         mixed = copy_of(disk)
@@ -191,7 +191,7 @@ def test_bootstrap_leaves_a_directory_of_the_same_identity_as_it_is() -> None:
 def test_bootstrap_refuses_the_directory_of_another_node(other: Identity) -> None:
     disk = written_disk([batch(entry(1), term=1)])
 
-    with pytest.raises(WrongDirectory, match="is of node n1#1"):
+    with pytest.raises(WrongDirectory, match="belongs to node n1#1"):
         bootstrap(DIRECTORY, other, files=disk)
 
 

@@ -86,7 +86,7 @@ def test_new_incarnation_refuses_the_directory_of_another_node() -> None:
     disk = written_disk([])
     other = msgspec.structs.replace(joined(), node_id="n2")
 
-    with pytest.raises(WrongDirectory, match="is of node n1#1"):
+    with pytest.raises(WrongDirectory, match="belongs to node n1#1"):
         start_new_incarnation(DIRECTORY, other, files=disk)
 
 

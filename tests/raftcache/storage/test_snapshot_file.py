@@ -68,7 +68,7 @@ def test_a_snapshot_of_another_cluster_is_refused_and_left_alone() -> None:
     disk = empty_disk()
     SnapshotWriter(disk, "/nodes/n1", "f" * 32, meta(1)).finish()
 
-    with pytest.raises(WrongDirectory, match=f"is of cluster {'f' * 32}, not of {CLUSTER_ID}"):
+    with pytest.raises(WrongDirectory, match=f"belongs to cluster {'f' * 32}, not to {CLUSTER_ID}"):
         shelf_of(disk).find()
 
     assert disk.names("/nodes/n1") == [path_of(1).rpartition("/")[2]]

@@ -183,7 +183,7 @@ def test_a_snapshot_of_another_cluster_is_refused() -> None:
     receiver = receiver_of(empty_disk(), stored)
     receiver.write(0, data)
 
-    with pytest.raises(WrongDirectory, match="is of cluster"):
+    with pytest.raises(WrongDirectory, match="belongs to cluster"):
         receiver.verify()
 
 

@@ -147,5 +147,5 @@ def test_a_torn_frame_with_anything_behind_it_is_refused() -> None:
     data[start + SECTOR_BYTES : start + 2 * SECTOR_BYTES] = fill_pattern(1)
     data[end + 700] = 1
 
-    with pytest.raises(CorruptRecord, match="others follow"):
+    with pytest.raises(CorruptRecord, match="other frames follow"):
         recovered_from(with_segment(disk, bytes(data)))

@@ -292,7 +292,7 @@ def test_a_backup_is_written_while_the_snapshot_is_read():
     ("damage", "message"),
     [
         (lambda slices: slices[:-1], "without its last slice"),
-        (lambda slices: slices[:1] + slices[2:], "one is missing"),
+        (lambda slices: slices[:1] + slices[2:], "a slice is missing"),
         (lambda slices: [data.replace(b"vvv", b"vwv") for data in slices], "checksum"),
     ],
 )

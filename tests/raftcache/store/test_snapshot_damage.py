@@ -257,7 +257,9 @@ KK, UV = [b"k", b"k"], [b"", b"u"]
             "DatedChanges in a snapshot",
             id="kinds in version 2",
         ),
-        pytest.param([HEADER_2, Clock(1, 7, 3)], "in a cluster of another", id="another clock"),
+        pytest.param(
+            [HEADER_2, Clock(1, 7, 3)], "its cluster has another version", id="another clock"
+        ),
         pytest.param(
             [HEADER_3, CLOCK_3, msgspec.structs.replace(CHANGES, number=2)],
             "Changes in a snapshot of version 3",

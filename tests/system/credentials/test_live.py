@@ -211,7 +211,7 @@ def test_join_at_a_wrong_port_is_reported(cluster, tmp_path):
     ]
     with subprocess.Popen(command, cwd=ROOT, stdout=-1, text=True) as process:
         try:
-            assert any("or is no port for nodes" in line for line in process.stdout)
+            assert any("or is not a port for nodes" in line for line in process.stdout)
         finally:
             process.kill()
             cluster.keys.revoke("n9")

@@ -113,7 +113,7 @@ def test_damaged_snapshots_are_set_aside_and_replaced(nodes: Nodes) -> None:
 
         assert all(path.with_name(f"damaged-{path.name}").exists() for path in paths)
         assert snapshot_index(nodes, name) > 0
-    assert "this node asks the leader for one" in nodes[names[1]].log_text()
+    assert "this node asks the leader for a snapshot" in nodes[names[1]].log_text()
     assert "snapshot_installed" in nodes[names[1]].log_text()
     nodes.assert_equal_hashes()
     nodes.assert_no_defects()

@@ -131,7 +131,7 @@ def test_the_folder_and_the_address_of_a_running_node_are_not_used_twice(hosts):
     for host, reason in (
         (same_folder, "is open in process"),
         (same_address, "Stop the process that listens there"),
-        (restored, "Stop that one first"),
+        (restored, "Stop that process first"),
     ):
         assert host.process.wait(60) == 78
         assert reason in host.log.read_text()

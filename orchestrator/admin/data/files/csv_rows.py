@@ -1,8 +1,8 @@
 """CSV with a header, which spreadsheets can open and save.
 
 The column ``base64`` says which cells of a row are encoded so: ``key``, ``value`` or ``both``. A
-cell that a spreadsheet would take for a formula gets an apostrophe before it. So does one that has
-apostrophes there already, which makes the change reversible.
+cell that a spreadsheet would take for a formula gets an apostrophe before it. So does a cell that
+has apostrophes there already, which makes the change reversible.
 """
 
 import csv
@@ -75,7 +75,7 @@ class _Header(NamedTuple):
     """Whether a space follows each separator, as people type it."""
     names: list[str]
     is_exported: bool
-    """Whether it is exactly as `export` writes it, which also ends every line."""
+    """Whether the file is exactly as `export` writes it, which also ends every line."""
 
 
 def decode(lines: Iterator[str], warn: Warn) -> Iterator[Row]:
@@ -103,7 +103,7 @@ def _rows(lines: Iterator[str], header: _Header, columns: "_Columns") -> Iterato
                 yield columns.row(cells, line)
             line = header.line + reader.line_num + 1
     except csv.Error as error:
-        advice = 'a cell that begins with " must end with one, and has "" for each one inside'
+        advice = 'a cell that begins with " must end with a quote, and has "" for each quote inside'
         raise BadLine(line, f"{error}: {advice}") from None
     except ValueError as error:
         raise BadLine(line, error) from None
@@ -139,7 +139,7 @@ def _number(cell: bytes) -> float | None:
 
 
 def _may_be_cut_off(cells: list[str], header: _Header) -> bool:
-    """Return whether a row without a line end may be the beginning of one that `export` wrote."""
+    """Return whether a row without a line end may be the beginning of a row that `export` wrote."""
     if len(cells) < len(header.names):
         return header.names == HEADER.decode().strip().split(",")
     if header.is_exported and not cells[-1]:  # the name of a cell in base64 may be missing

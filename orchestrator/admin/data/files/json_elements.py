@@ -79,7 +79,7 @@ def parse_id(text: str) -> bytes:
     """Return the ID of an entry of a stream; raise ``ValueError`` if it is invalid."""
     numbers = list(map(int, found.groups())) if (found := _ID.fullmatch(text)) else [0]
     if not 0 < max(numbers) < 2**64:
-        raise ValueError(f"{text[:50]!r} is no ID of an entry, such as 1700000000000-0")
+        raise ValueError(f"{text[:50]!r} is not an entry ID, such as 1700000000000-0")
     return pack_id(*numbers)
 
 

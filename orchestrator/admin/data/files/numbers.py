@@ -16,7 +16,7 @@ _GROUPED: Final = re.compile(
 
 
 def plain_number(text: str, unit: str) -> str | None:
-    """Return a number such as ``3.6E+03`` or ``3 600,00`` as ``3600``; None: it is no number.
+    """Return a number such as ``3.6E+03`` or ``3 600,00`` as ``3600``; None for other text.
 
     Raises:
         ValueError: the number has different values in different locales.

@@ -25,19 +25,19 @@ Warn: TypeAlias = Callable[[str], object]
 
 
 class Row(msgspec.Struct, frozen=True, order=True, gc=False):
-    """A key in a file, or a part of one that has a collection."""
+    """A key in a file, or a part of a key that has a collection."""
 
     key: bytes
     value: bytes
     ttl_ms: int | None = None
     line: int = 0
-    """Where it begins in the file that was read."""
+    """Where the row begins in the file that was read."""
     part: Part | None = None
     """Elements in the place of the value."""
 
     @property
     def is_last(self) -> bool:
-        """Whether it completes its key."""
+        """Whether the row completes its key."""
         return self.part is None or self.part.is_last
 
     @property
@@ -47,7 +47,7 @@ class Row(msgspec.Struct, frozen=True, order=True, gc=False):
 
     @property
     def queue(self) -> bytes:
-        """The prefix of the work queue that it belongs to; empty: none."""
+        """The prefix of the work queue that the key belongs to; empty: none."""
         return b"" if self.part else queue_of(self.key)
 
 
@@ -72,7 +72,7 @@ def checked_row(key: bytes, value: bytes, ttl_ms: int | None, line: int) -> Row:
 
 
 def ttl_ms_of(ttl_ms: str, ttl: str) -> int | None:
-    """Parse the two fields for a time to live; an empty one is missing. ``ttl`` is in seconds.
+    """Parse the two fields for a time to live; an empty field is missing. ``ttl`` is in seconds.
 
     Raises:
         ValueError: both are given, or one is invalid.

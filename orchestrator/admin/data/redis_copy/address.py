@@ -58,7 +58,7 @@ def parse_url(url: str) -> RedisAddress:
     """Return the address in a URL. A missing password is taken from the environment."""
     found = _URL.fullmatch(url)
     if found is None:
-        raise _invalid("it has another form")
+        raise _invalid("the format is not recognized")
     port = int(found["port"] or _DEFAULT_PORT)
     if not 0 < port < 2**16:
         raise _invalid("the port must be from 1 to 65535")

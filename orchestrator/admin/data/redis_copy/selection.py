@@ -12,7 +12,7 @@ def parse_mapping(text: str) -> tuple[int, int]:
     """Parse a value of ``--map-db``."""
     if found := re.fullmatch(r"([0-9]{1,9}):([0-9]{1,9})", text):
         return int(found[1]), int(found[2])
-    raise ValueError("it needs the numbers of two databases, such as 0:15")
+    raise ValueError("expected the numbers of two databases, such as 0:15")
 
 
 class Selection:

@@ -44,7 +44,7 @@ def _sample_seconds(text: str) -> float:
 
 @command(
     argument("topic", choices=list(_PRINTERS), metavar="TOPIC", help=", ".join(_PRINTERS)),
-    argument("prefix", nargs="?", metavar="PREFIX", help="memory: only the keys that begin so"),
+    argument("prefix", nargs="?", metavar="PREFIX", help="memory: only the keys with this prefix"),
     argument(
         "--for",
         dest="seconds",
@@ -57,15 +57,15 @@ def _sample_seconds(text: str) -> float:
         type=number(1, 1_000),
         default=20,
         metavar="N",
-        help="the most prefixes, keys, slow requests or sessions to print (default: 20)",
+        help="maximum number of prefixes, keys, slow requests or sessions to print (default: 20)",
     ),
     request_timeout(),
 )
 def run_inspect(call: CommandCall) -> None:
     """Show what uses the memory, hot keys, slow requests, clients, queues or settings.
 
-    It reads a little at a time, fetches no values and changes nothing, so it is safe on a large and
-    busy cluster. It also works without a quorum.
+    The command reads in small batches, fetches no values and changes nothing, so it is safe on a
+    large and busy cluster. It also works without a quorum.
 
     Examples:
         bin/cluster inspect memory         # by prefix, and the largest keys
@@ -74,7 +74,7 @@ def run_inspect(call: CommandCall) -> None:
         bin/cluster inspect slow           # the latest slow requests
         bin/cluster inspect clients        # sessions, locks and connections
         bin/cluster inspect queues         # jobs, their errors, and the longest lists
-        bin/cluster inspect settings       # those in force on each node
+        bin/cluster inspect settings       # each node's active settings
     """
     show(call, call.options.topic, _steps(call), call.options.limit)
 

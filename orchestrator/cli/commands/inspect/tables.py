@@ -113,7 +113,7 @@ def print_slow(console: Console, report: Slow, limit: int) -> None:
     """Print the slowest request of each kind, the latest ones, and the Redis commands."""
     head = ["time", "duration", "size", "node", "client", "operation", "key"]
     if report.requests:
-        latest = f"\nthe latest that took {report.threshold_ms} ms or more"
+        latest = f"\nthe latest requests that took {report.threshold_ms} ms or more"
         for title, requests in (
             ("the slowest of each operation and size", report.slowest),
             (latest, report.requests),
@@ -159,7 +159,7 @@ def _slow_row(request: SlowRequest) -> list[str]:
 
 
 def print_clients(console: Console, report: Clients, limit: int) -> None:
-    """Print the connections of each node, and the sessions: first those that have keys."""
+    """Print the connections of each node, and the sessions. Sessions with keys come first."""
     rows = [[node.node, f"{node.connections:,}", _count(node.watches)] for node in report.nodes]
     console.table(["node", "connections", "watches"], rows, "lrr")
     console.say()
@@ -289,7 +289,7 @@ def queue_command(name: str, namespace: str) -> str:
 
 
 def print_settings(console: Console, report: dict[str, Any], _limit: int) -> None:
-    """Print each setting with its nodes; one that differs between them has several rows."""
+    """Print each setting with its nodes; a setting that differs between nodes has several rows."""
     nodes: dict[str, dict[str, str]] = report["nodes"]
     rows = []
     for name in dict.fromkeys(

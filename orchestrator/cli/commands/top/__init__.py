@@ -12,8 +12,8 @@ from ...command import CommandCall, command
 def run_top(call: CommandCall) -> None:
     """Show nodes, load, queues, locks, hot keys, events and logs, and cause faults with a key.
 
-    The arrow keys choose a node. The keys below the screen are commands for it, such as k for
-    `bin/cluster kill`. ? shows all keys, and q ends.
+    The arrow keys choose a node. The keys below the screen are commands for that node, such as k
+    for `bin/cluster kill`. ? shows all keys, and q quits.
 
     Examples:
         bin/cluster top

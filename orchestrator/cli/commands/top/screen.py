@@ -21,12 +21,12 @@ HISTORY = 120
 REFRESH_SECONDS = 0.5
 KEYS = (
     ("k", "kill", "kill the chosen node with SIGKILL"),
-    ("s", "start", "start it again"),
+    ("s", "start", "start the node again"),
     ("p", "pause", "pause its process"),
-    ("r", "resume", "let it continue"),
+    ("r", "resume", "resume its process"),
     ("i", "isolate", "cut its links to all other nodes"),
     ("h", "heal", "remove the faults of all links"),
-    ("t", "make leader", "transfer the leadership to it"),
+    ("t", "make leader", "transfer the leadership to the node"),
     ("l", "log", "show its log instead of the events, or the events again"),
 )
 """Each key with its name in the last line, where there is room, and with its help."""
@@ -38,7 +38,7 @@ _HELP = (
     "q    quit",
     "",
     "behind   committed log entries that the node lacks",
-    "ops/s    operations that it executes; those of a batch count one by one",
+    "ops/s    operations that the node executes, counting each in a batch",
     "p99      99 % of its requests were answered within this time",
     "waiting  jobs for workers, or the lag of a group; (7): length of another key",
     "workers  open connections that have asked the queue for a job, idle or busy",
@@ -240,7 +240,7 @@ def _style(node: NodeHealth) -> str:
 
 
 def _keys(width: int) -> str:
-    """Return as many keys as fit, and always those for help and for the end."""
+    """Return as many keys as fit, and always the keys for help and for quitting."""
     names = [f"{key} {name}" for key, name, _ in KEYS]
     while names and len("  ".join([*names, _LAST_KEYS])) > width:
         names.pop()

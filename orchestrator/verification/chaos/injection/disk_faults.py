@@ -129,7 +129,7 @@ class DiskFaults:
             raise UsageError("nodes have no files with `durability: memory`")
         damaged = {*self.damaged, *names}
         if len(set(state.voters()) - damaged) < state.quorum():
-            raise UsageError(f"with {join_names(damaged)} damaged, no majority would be sound")
+            raise UsageError(f"with {join_names(damaged)} damaged, no majority would be intact")
 
     def _ensure_snapshot(self, name: str) -> bool:
         """Ask a running node for a snapshot if it has none; return whether it has one then."""

@@ -56,20 +56,20 @@ class _OpenFault:
     """What is left of a fault of links."""
     id: str = field(default_factory=new_fault_id)
     due_ms: float = math.inf
-    """When it is undone, on CLOCK_MONOTONIC."""
+    """When the fault is undone, on CLOCK_MONOTONIC."""
     is_injected: bool = False
     """Whether its step has returned."""
     is_confirmed: bool = False
-    """Whether it has taken effect. A fault of links needs a running node that applies it."""
+    """Whether the fault has taken effect. A fault of links needs a running node that applies it."""
 
     @property
     def names(self) -> list[str]:
-        """The processes for which it has not ended."""
+        """The processes for which the fault has not ended."""
         return [name for name in self.fault.targets if name not in self.fault.ended_ms]
 
     @property
     def is_on_load(self) -> bool:
-        """Whether it affects a process of the load, which the list of faults does not have."""
+        """Whether the fault affects a process of the load. The fault list omits these."""
         return is_on_load(self.fault.action, self.fault.selector)
 
 
@@ -470,10 +470,10 @@ class FaultInjector:
 
 
 def administer(paths: Paths, action: str, selector: str, nodes: list[str]) -> list[str]:
-    """Execute a step on the ``nodes`` of its selector; return the added, removed or leading ones.
+    """Execute a step on the ``nodes`` of its selector; return the added, removed or leading nodes.
 
     Raises:
-        OrchestratorError: it was refused, or was not complete in time.
+        OrchestratorError: the step was refused, or was not complete in time.
     """
     with begin(paths, action) as operation:
         if action == "transfer":

@@ -67,7 +67,7 @@ class ProcessPool:
         """Send SIGTERM to a process, and wait for its end.
 
         Raises:
-            subprocess.TimeoutExpired: it has not ended in time.
+            subprocess.TimeoutExpired: the process has not ended in time.
         """
         if self._processes[name].poll() is None:
             self._processes[name].terminate()

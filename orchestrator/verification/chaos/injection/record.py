@@ -25,7 +25,7 @@ class Wait(msgspec.Struct, frozen=True):
     ms: int
     """0: the cluster was ready at once."""
     reason: str
-    """What it waited for last."""
+    """What the step waited for last."""
     view: ClusterView | None
     """The cluster when it was ready; None: it never was."""
 
@@ -69,11 +69,13 @@ class Fault(msgspec.Struct, kw_only=True):
     undone_ms: float | None = None
     """When the processes were restored, or the last running node dropped the fault of its links."""
     ended_ms: dict[str, float] = {}
-    """When it ended for each process, or for each direction of a link, such as ``n1 -> n2``."""
+    """When the fault ended for each process, or for each direction of a link, such as
+    ``n1 -> n2``."""
     ended_parts: list["Fault"] = []
     """A copy of the fault for each time that it ended for only some of its nodes or links."""
     healed: str = ""
-    """The links for which it has ended last, in words; empty if it ended for all links at once."""
+    """The links for which the fault has ended last, in words; empty if it ended for all links at
+    once."""
     still_disturbed: str = ""
     """The links that other faults still affected at that end, in words."""
     damage: dict[str, str] = {}
@@ -88,7 +90,7 @@ class Fault(msgspec.Struct, kw_only=True):
 
     @property
     def until_ms(self) -> float:
-        """Until when it had an effect, including the start and the repair of its nodes."""
+        """Until when the fault had an effect, including the start and the repair of its nodes."""
         if self.damage and self.undone_ms is not None:
             return max([self.undone_ms, *(event.at_ms for event in self.repairs)])
         unfinished_ms = math.inf if self.action in FAULTS else self.at_ms

@@ -28,7 +28,7 @@ from .queue_worker import MAX_ATTEMPTS, QUEUE, RESULTS, RETRY_DELAY_S, job_value
 JOB_BYTES_MIN: Final = 100
 JOB_BYTES_MAX: Final = 500_000
 FAILURES: Final = (*[0] * 12, 1, 1, MAX_ATTEMPTS - 1, MAX_ATTEMPTS)
-"""How many attempts of a job fail; one is drawn."""
+"""How many attempts of a job fail; one of these numbers is drawn for each job."""
 SET_ASIDE_BYTES_MAX: Final = 2_000
 """A job that always fails stays in the cache, so it is small."""
 FULL_PAUSE_S: Final = 0.7
@@ -69,7 +69,7 @@ class QueueVerdict(msgspec.Struct, frozen=True):
 
 
 class QueueLoad:
-    """The work queue of a load, from :meth:`start` to :meth:`stop`; none unless it has one."""
+    """The work queue of a load, from :meth:`start` to :meth:`stop`; inactive if not configured."""
 
     def __init__(self, load: Load, endpoints: Sequence[str], *, seed: int, logs: Path) -> None:
         self._load = load

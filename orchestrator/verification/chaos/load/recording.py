@@ -186,7 +186,7 @@ class RecordingClient:
         if_mod_rev: int | None = None,
         if_value: Text | None = None,
     ) -> Written:
-        """Write a key as :meth:`set` does; return also whether it is a new one."""
+        """Write a key as :meth:`set` does; return also whether the key is new."""
         return self._recording.record(
             self.name,
             "set",
@@ -201,7 +201,7 @@ class RecordingClient:
     def delete(
         self, key: Text, *, if_mod_rev: int | None = None, if_value: Text | None = None
     ) -> bool:
-        """Delete a key, optionally with conditions; return whether there was one."""
+        """Delete a key, optionally with conditions; return whether the key existed."""
         return self._recording.record(
             self.name,
             "delete",

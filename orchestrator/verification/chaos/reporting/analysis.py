@@ -117,7 +117,7 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
         )
         jobs = (
             f" No job was lost: {self.jobs_done:,} wrote their result exactly once, and"
-            f" {self.jobs_set_aside:,} were set aside after real attempts."
+            f" {self.jobs_set_aside:,} were marked as failed after real attempts."
         )
         redis_jobs = (
             f" All {self.elements:,} elements were delivered, and subscribers got"

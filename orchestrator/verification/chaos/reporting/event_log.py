@@ -1,4 +1,4 @@
-"""Records the events of a run: those of the nodes, and the faults that were injected.
+"""Records the events of a run: the nodes' events, and the faults that were injected.
 
 Events that arrive very late, on a busy host, are sorted in at the end. The first events of a node
 that starts may be missed, so the state that it publishes regularly is recorded, too, whenever it
@@ -22,7 +22,7 @@ from ..injection.record import Fault, RepairEvent
 
 _POLL_MS = 10
 _HOLD_MS = 500.0
-"""Delay of events, so that earlier ones can be sorted before them. The load slows the host."""
+"""Delay of events, so that earlier events can be sorted before them. The load slows the host."""
 _TOPICS = (b"raft", b"live")
 
 

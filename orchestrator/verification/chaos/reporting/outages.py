@@ -35,7 +35,8 @@ class Window(msgspec.Struct, frozen=True, kw_only=True):
     """None: until the end of the load."""
     ms: float
     cause: str
-    """All faults that were in force, in words, first the one that began it; empty: none."""
+    """All faults that were in force, in words, first the fault that began the outage; empty:
+    none."""
     fault: int | None
     """The number of the first fault."""
     faults: list[int] = []

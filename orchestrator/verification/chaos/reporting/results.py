@@ -150,7 +150,7 @@ def make_folder(runs: Path, name: str) -> Path:
     """Create the folder of a new run. Of ``name``, it keeps what any shell and disk accept.
 
     Raises:
-        BadConfiguration: it can't be created.
+        BadConfiguration: the folder can't be created.
     """
     stamp = time.strftime("%Y%m%d-%H%M%S")
     letters = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()
@@ -177,7 +177,7 @@ def create_runs(runs: Path) -> None:
     """Create the folder of all runs.
 
     Raises:
-        BadConfiguration: it can't be created.
+        BadConfiguration: the folder can't be created.
     """
     try:
         runs.mkdir(parents=True, exist_ok=True)

@@ -17,9 +17,9 @@ class Rule(NamedTuple):
     name: str
     about: str
     edits: tuple[Edit, ...]
-    """The changes of the code that switch it off."""
+    """The changes of the code that switch the rule off."""
     summary: str
-    """What happens in the lesson without it, in two sentences."""
+    """What happens in the lesson without the rule, in two sentences."""
 
 
 class Lesson(NamedTuple):

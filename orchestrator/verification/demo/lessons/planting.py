@@ -74,7 +74,7 @@ def function_of(bug: str, target: str) -> FunctionType:
         found = found.fget
     found = inspect.unwrap(getattr(found, "__func__", found))
     if not isinstance(found, FunctionType):
-        raise PlantingFailed(f"bug `{bug}`: {target} is no function")
+        raise PlantingFailed(f"bug `{bug}`: {target} is not a function")
     return found
 
 

@@ -27,7 +27,7 @@ from ...simulation.world.calls import SimulatedCall, peer_frame
 from ...simulation.world.network import links_between
 
 PROFILE = Profile(delay_us=(2_000, 2_000), disk_us=(1_000, 1_000), turn_us=(100, 100))
-"""Nothing in it is random, so that each run of a lesson is the same."""
+"""Nothing in this profile is random, so that each run of a lesson is the same."""
 TIMEOUT_TICKS = 20
 """The election timeout of the nodes that a script has chosen."""
 _NEVER_TICKS = 10_000
@@ -54,7 +54,7 @@ class Script:
         self.faults: list[Fault] = []
         self._impatient: tuple[str, ...] = ()
         self._requests: list[tuple[OpenRequest, SimulatedCall]] = []
-        """Those whose answer no step has shown yet."""
+        """The requests whose answer no step has shown yet."""
         self._keys: set[str] = set()
         self._first_index = 0
         """Where the pictures of the logs begin. The entries before set up the cluster."""
@@ -186,7 +186,7 @@ class Script:
     # What the nodes know
 
     def state(self, name: str) -> RaftState:
-        """Return the state of a node; of a dead one, its last."""
+        """Return the state of a node; for a dead node, its last state."""
         process = self.cluster.hosts[name].process
         assert process is not None, "all nodes start with the lesson"
         return process.server.raft.state

@@ -113,7 +113,8 @@ class ModelStore:
         """The revisions of these flushes."""
         self._flush_of: dict[bytes, int] = {}
         self.outcomes: dict[tuple[int, int], list[Fields]] = {}
-        """Those of the operations on collections in each write, by its session and number."""
+        """The outcomes of the operations on collections in each write, by its session and
+        number."""
         self._outcomes: list[Fields] = []
         self._last_mark = 0
         self.version = 1

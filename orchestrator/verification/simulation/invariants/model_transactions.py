@@ -39,20 +39,20 @@ class ModelTransaction(ModelStore):
         self.states = [dict(self.keys)]
         """The keys when the transaction began, and after each chunk."""
         self.retimed: set[bytes] = set()
-        """The keys whose deadlines it has set or removed."""
+        """The keys whose deadlines the transaction has set or removed."""
         self.expired: set[bytes] = set()
-        """The keys whose deadlines had run out when it set them."""
+        """The keys whose deadlines had run out when the transaction set them."""
         self.is_committed = False
 
     @property
     def deadline_ms(self) -> int:
-        """The time at which it is aborted."""
+        """The time at which the transaction is aborted."""
         idle_until_ms = self.renewed_ms + limits.TRANSACTION_IDLE_MS
         return min(idle_until_ms, self.time_ms + limits.TRANSACTION_MS_MAX)
 
     @property
     def changed(self) -> set[bytes]:
-        """The keys that it has changed in any way."""
+        """The keys that the transaction has changed in any way."""
         written = {event[2] for event in self.events}
         return {key for key in written | self.retimed if not key.startswith(CHANNELS_PREFIX)}
 

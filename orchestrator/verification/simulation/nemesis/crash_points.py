@@ -46,7 +46,7 @@ class Point(NamedTuple):
     group: str
     """Its group: some groups need other faults."""
     reported: str
-    """The name under which processes report it."""
+    """The name under which processes report the crash point."""
     when: When
 
 
@@ -55,7 +55,7 @@ def _leads(process: Process) -> bool:
 
 
 def _just_elected(process: Process) -> bool:
-    """Return whether it leads, and its no-op is not yet on its own disk."""
+    """Return whether the node leads, and its no-op is not yet on its own disk."""
     return _leads(process) and (
         process.server.raft.state.persisted_index < process.server.raft.state.term_start_index
     )

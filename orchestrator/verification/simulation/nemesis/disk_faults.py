@@ -95,7 +95,7 @@ def corrupt_snapshot(faults: FaultInjector, random: Random, name: str) -> bool:
 
 
 def corrupt_all_snapshots(faults: FaultInjector, random: Random) -> bool:
-    """Kill a process, and damage all its snapshots: another node must send it one.
+    """Kill a process, and damage all its snapshots: another node must send a snapshot.
 
     Other nodes must have the lost data, so at most one node is affected at a time.
     """

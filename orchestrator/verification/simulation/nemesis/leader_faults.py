@@ -1,11 +1,11 @@
 """Faults of leaders that need several steps, because random faults rarely combine like this.
 
-A leader is cut off or paused with entries that no other node has. Another one is elected and
-commits entries. Then the former leader returns: either the new one has failed too, or the former
-one is still cut off and receives reads (§5.4.1, Figures 7 and 8).
+A leader is cut off or paused with entries that no other node has. Another leader is elected and
+commits entries. Then the former leader returns: either the new leader has failed too, or the former
+leader is still cut off and receives reads (§5.4.1, Figures 7 and 8).
 
-Two other faults elect another leader within milliseconds, while the present one has a read lease.
-An election timeout is much longer than a lease, so other faults seldom do that.
+Two other faults elect another leader within milliseconds, while the current leader has a read
+lease. An election timeout is much longer than a lease, so other faults seldom do that.
 """
 
 from functools import partial
@@ -81,7 +81,7 @@ class _DeposedLeader:
             self._cluster.pause(self._former.name)
 
     def _delay_messages(self) -> None:
-        """Delay all that it hears, and keep sending it reads."""
+        """Delay all messages to the leader, and keep sending it reads."""
         former = self._former.name
         late_us = self._random.choice(((50_000, 200_000), (100_000, 400_000)))
 

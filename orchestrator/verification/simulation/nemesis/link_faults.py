@@ -36,7 +36,7 @@ def drop_outgoing(names: list[str]) -> Links:
 
 
 def drop_incoming(names: list[str]) -> Links:
-    """All nodes hear the first one, and it hears none of them."""
+    """All nodes hear the first node, and it hears none of them."""
     return links_between(names[1:], names[:1])
 
 

@@ -134,7 +134,7 @@ EXPIRED_MS = 3_000
 SLIDING_MS = 400
 READS = 25
 READ_EVERY_MS = 40
-"""More than a tenth of the TTL: earlier reads don't renew it."""
+"""More than a tenth of the TTL: earlier reads don't renew the TTL."""
 SESSION_MS = 200
 ENDED_MS = 3_000
 """A session must have ended after this time, even with the slowest clock."""
@@ -161,7 +161,7 @@ def check_service(cluster: SimulatedCluster) -> None:
     """Check all promises that apply to the profile.
 
     Raises:
-        AssertionError: one was broken.
+        AssertionError: a promise was broken.
     """
     profile = cluster.profile
     if profile.sessions and {"ttl", "incr_ttl"} & set(profile.deeds):

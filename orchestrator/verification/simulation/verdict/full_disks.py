@@ -25,7 +25,7 @@ def check_full_disks(cluster: SimulatedCluster, workload: Workload) -> None:
     """Fill the disks of a healthy cluster; it must then store more than one of them can hold.
 
     Raises:
-        AssertionError: it did not.
+        AssertionError: the cluster stored too little.
     """
     sizing = cluster.profile.sizing()
     counts = cluster.record.counts

@@ -30,7 +30,7 @@ def heal_cluster(faults: FaultInjector) -> None:
     """Heal a majority and wait for progress; then heal all, and wait until they agree.
 
     Raises:
-        AssertionError: it took too long.
+        AssertionError: the recovery took too long.
     """
     cluster = faults.cluster
     # Nodes that are stopping end first, and those whose disk has failed.
@@ -103,7 +103,7 @@ def _draw_left_out(cluster: SimulatedCluster, random: Random) -> list[str]:
 def _start(faults: FaultInjector, name: str) -> None:
     """Start a node whose disk is in order.
 
-    The second attempt is for one whose damaged file is restored after the first.
+    The second attempt is for a node whose damaged file is restored after the first.
     """
     started = faults.start(name) or faults.start(name)
     assert started, f"{name} does not start, though its disk is in order"

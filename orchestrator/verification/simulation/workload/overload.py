@@ -141,7 +141,7 @@ class Caller:
 def _callers(
     cluster: SimulatedCluster, clients: Iterable[int], counts: Counter[str], timeout_ms: int = 0
 ) -> Iterator[Caller]:
-    """Yield callers. Those of one client share what they know of the nodes, as in ``AsyncClient``.
+    """Yield callers. A client's callers share their view of the nodes, as in ``AsyncClient``.
 
     Args:
         cluster: the cluster that they write to.

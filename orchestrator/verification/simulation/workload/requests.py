@@ -275,7 +275,7 @@ class SimulatedRequests(RequestGenerator):
 
 
 def draw_edit(random: Random, keys: Sequence[str], other: Callable[[], Request]) -> Request:
-    """Return a write to ``keys``; ``other`` draws those of other kinds."""
+    """Return a write to ``keys``; ``other`` draws writes of other kinds."""
     number = random.random()
     if number < 0.3:
         return "group", _group(random, keys, other, depth=2)

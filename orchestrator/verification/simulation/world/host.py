@@ -34,7 +34,8 @@ class SimulatedHost:
         self.boot_id = "simulated"
         """The id of the kernel's present boot."""
         self.join_peers: list[str] = []
-        """The nodes that it asks to join when it has no state. Empty: it doesn't start then."""
+        """The nodes that this node asks to join when it has no state. Empty: it doesn't start
+        then."""
         self.capacity_bytes = profile.sizing().disk_bytes * profile.disk_share // 1_000 or None
         self.disk = SimulatedDisk(self.capacity_bytes)
         self.directory = f"/nodes/{self.member.node_id}"

@@ -82,7 +82,7 @@ class Network:
             self._arrive(due_us - now_us + late_us, source, target, data)
 
     def cut(self, links: Links) -> Links:
-        """Cut these links; return those that were not cut. Frames on their way are lost too."""
+        """Cut these links; return the newly cut links. Frames on their way are lost too."""
         new = links - self.cuts
         self.cuts |= new
         self.on_cuts()

@@ -120,7 +120,7 @@ class Process:
         profile: the speed of everything.
 
     Raises:
-        StorageError: it can't start.
+        StorageError: the node can't start.
     """
 
     server: Server

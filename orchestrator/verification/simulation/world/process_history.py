@@ -47,31 +47,31 @@ class ProcessHistory:
     A node that is paused while it sends, sends the rest later.
     """
     members_sent: KnownMembers | None = None
-    """The members that it knew then."""
+    """The members that the node knew then."""
     role: tuple[Term, Role] | None = None
     leads_since: tuple[Term, int] | None = None
-    """If it leads: the term, and the tick since when."""
+    """If the node leads: the term, and the tick since when."""
     transfer: tuple[ServerId, int] | None = None
     """The target of its leadership transfer, and the tick since when."""
     removed_at: int | None = None
-    """The tick at which it learned of its removal."""
+    """The tick at which the node learned of its removal."""
     read_index: tuple[Term, ServerId, int] | None = None
     """Its open ReadIndex request: term, leader, and the tick at which it was last sent."""
     early_pre_vote: bool = False
-    """Whether it was in an early pre-vote."""
+    """Whether the node was in an early pre-vote."""
     early_causes: set[tuple[ServerId, Term]] = field(default_factory=set)
-    """The dead leaders because of which it had one."""
+    """The dead leaders because of which the node began an early pre-vote."""
     ticks: deque[tuple[int, int]] = field(default_factory=lambda: deque(maxlen=TICKS))
     """The last ticks that were counted, and when."""
     notified_watches: int = 0
-    """How many watches it has notified since its last turn."""
+    """How many watches the node has notified since its last turn."""
 
     # Of leaders
 
     change: tuple[Term, Index] | None = None
-    """The last membership change that it has begun."""
+    """The last membership change that the node has begun."""
     contacts: dict[ServerId, int] = field(default_factory=dict)
-    """The ticks since it heard each peer."""
+    """The ticks since the node heard each peer."""
     read_round: tuple[tuple[Term, int], int] = ((0, 0), 0)
     """The term and number of its last ReadIndex round, and how many reads that covers."""
     searched_index: Index = 0

@@ -23,7 +23,7 @@ from .connection import Report
 from .transport import AsyncTransport, FirstRequest
 
 WORK_MS_MAX: Final = 10
-"""A request that needs more time has a task, so that later ones know that they wait for it."""
+"""A request that needs more time has a task, so that later requests know that they wait for it."""
 
 Deliver: TypeAlias = Callable[[maps.Result | BaseException], None]
 """Receives the successful reply or the error. It is called again if it has raised an exception."""

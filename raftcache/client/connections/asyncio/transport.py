@@ -35,7 +35,7 @@ class FirstRequest(msgspec.Struct):
     reports: list[Report]
 
     def adopt(self, call: routing.RoutedCall, report: Callable[[Report], None]) -> int:
-        """Make it the first request of ``call``, whose outcomes ``report`` gets; return its id."""
+        """Make this the first request of ``call``, with outcomes to ``report``; return its id."""
         step = call.send_to(self.connection.endpoint, self.sent_ms)
         if self.reports:
             report(self.reports[0])
@@ -57,7 +57,7 @@ class AsyncTransport:
 
     @property
     def closed(self) -> bool:
-        """Whether :meth:`close` was called, or the connections are those of a parent process."""
+        """Whether :meth:`close` was called, or the connections belong to a parent process."""
         return self._is_closed or self._context.is_inherited
 
     async def perform(

@@ -36,7 +36,7 @@ class BackgroundTransport(BlockingTransport):
 
     @property
     def is_inherited(self) -> bool:
-        """Whether it was created before a fork: its thread and connections are the parent's."""
+        """Whether the transport's thread and connections belong to the parent of a fork."""
         return self._context.is_inherited
 
     def close(self, *, wait: bool = True) -> None:

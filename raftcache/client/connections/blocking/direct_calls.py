@@ -51,7 +51,10 @@ class _Attempt(FirstRequest):
     owner: dict[None, str] = {}  # noqa: RUF012 - each struct gets its own
 
     def claim(self, claimant: str) -> bool:
-        """Claim it: the worker to continue, or the caller to abandon it. Only one succeeds."""
+        """Claim the attempt: the worker to continue, the caller to abandon it.
+
+        Only one succeeds.
+        """
         return self.owner.setdefault(None, claimant) == claimant
 
     def release(self) -> None:
@@ -122,7 +125,7 @@ class Driver:
         self.worker.stop(self.close, wait=wait)
 
     def close(self) -> None:
-        """Close the connections. If the caller is using one, it does so when it has finished.
+        """Close the connections. A connection in use is closed when its caller has finished.
 
         This can't wait for the caller, whose signal handler may be waiting for this.
         """
@@ -179,7 +182,7 @@ class Driver:
         return attempt.numbered
 
     def _send(self, connection: Connection, kind: Kind, request: bytes, now: float) -> bool:
-        """Return whether the request was sent. One that can't be retried needs more care."""
+        """Return whether the request was sent. A non-retryable request needs more care."""
         if not connection.has_answered or (kind is _MUTATION and connection.has_ended()):
             return False
         is_named = self._routing.nodes.ask(connection, self._routing.leader, now)
@@ -226,7 +229,7 @@ class Driver:
         if is_sent and isinstance(error, Interrupted) and spec.kind is not _READ:
             raise OutcomeUnknown(CLOSED_IN_FLIGHT) from None
         if is_sent and isinstance(error, Unreachable):
-            advice = "; it may have been done: read before you write again"
+            advice = "; the write may have been done: read before you write again"
             raise Timeout(
                 f"no node answered by the deadline{'' if spec.kind is _READ else advice}"
             ) from None

@@ -31,8 +31,8 @@ _CLEANUP_MS: Final = 5_000
 """The timeout of an attempt to delete keys in the background. Smaller: in a busy cluster, none is
 confirmed."""
 _CLEANUPS_MAX: Final = 250
-"""How many are sent in one batch. Each has one or two writes, and other calls need sequence numbers
-meanwhile."""
+"""How many cleanups are sent in one batch. Each has one or two writes, and other calls need
+sequence numbers meanwhile."""
 _CLEANUP_AGAIN_S: Final = 0.25
 
 
@@ -134,7 +134,9 @@ class DriverPool:
         """Return a driver for the calling thread, and whether it may use the connections itself."""
         ident = get_ident()
         if ident in self._callees:
-            raise RuntimeError("a destructor that runs in the client's own thread can't use it")
+            raise RuntimeError(
+                "a destructor that runs in the client's own thread can't use the client"
+            )
         if uses_gevent():  # a wait for a socket would block all greenlets
             return self._take(), False
         if ident == main_thread().ident:

@@ -59,7 +59,7 @@ class BlockingSessionManager(SessionManager):
         """The states for each listener that is running, by its id. It has a thread of its own
         until it has received them, so that a slow listener delays no other."""
         self._waiting: list[Listener] = []
-        """Those of them whose thread could not be started yet."""
+        """The listeners whose thread could not be started yet."""
         self._start_guard = Guard("starting the thread of a listener")
 
     def try_number(self, fields: maps.Operation, numbers: AllocatedNumbers) -> Numbered | None:

@@ -5,7 +5,7 @@ open until the call ends, because the reply may still arrive. Then the connectio
 unsent data is dropped.
 
 Another thread may send a first request meanwhile (:mod:`.direct_calls`). So whoever uses a
-connection takes it out of the idle ones before.
+connection takes it out of the idle connections first.
 """
 
 import contextlib
@@ -65,7 +65,7 @@ class BlockingTransport:
         self._is_wanted = is_wanted
         self.next_id = itertools.count(1).__next__
         self._connections: dict[str, Connection] = {}
-        """Those that nobody is using."""
+        """The idle connections."""
         self._unanswered: dict[int | str, Connection] = {}
         """The connections of unanswered requests of the current call, by request id. They are
         closed at its end, so that nothing is sent or answered late."""
@@ -139,7 +139,7 @@ class BlockingTransport:
         return self._connections.pop(endpoint, None)
 
     def put_back(self, connection: Connection) -> None:
-        """Keep a connection without unanswered requests for later calls, unless there is one."""
+        """Keep an idle connection for later calls, but at most one per node."""
         if self._connections.setdefault(connection.endpoint, connection) is not connection:
             connection.close()
 

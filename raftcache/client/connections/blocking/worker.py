@@ -40,7 +40,7 @@ class _Job(Generic[T]):
         self.work = work
         self.is_last = is_last
         self.is_abandoned = False
-        """Whether the caller no longer waits for it."""
+        """Whether the caller no longer waits for the job."""
         self.result: T | None = None
         self.error: BaseException | None = None
         self.done = signal()
@@ -121,7 +121,9 @@ class Worker:
         """
         ident = get_ident()
         if ident in (self._ident, self._caller_ident):
-            raise RuntimeError("a destructor that runs in the client's own thread can't use it")
+            raise RuntimeError(
+                "a destructor that runs in the client's own thread can't use the client"
+            )
         if not runs_signal_handlers(ident) and self._is_idle() and self._running.acquire(False):
             return self._run_in_caller(work, ident)
         job = _Job(work)

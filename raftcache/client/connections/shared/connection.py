@@ -74,7 +74,7 @@ class Connection:
     _generation: int | None = None
     """Of the process that has opened the sockets. None: there are none."""
     is_named = False
-    """Whether the node was told who uses it."""
+    """Whether the node was told who uses this connection."""
     cluster_id: str | None = None
     """The id that the node has reported. None: it was not asked, or has not answered."""
 
@@ -87,7 +87,7 @@ class Connection:
     ) -> None:
         self.endpoint = endpoint
         self.has_answered = False
-        """Whether a reply has arrived over it."""
+        """Whether a reply has arrived over this connection."""
         self._key = key
         self._cancel_fd = cancel_fd
         self._connect_by_ms = now_ms() + _CONNECT_MS
@@ -256,7 +256,7 @@ class Connection:
                 " or this is the port for peers"
             )
         if value == zmq.PROTOCOL_ERROR_ZMTP_MECHANISM_MISMATCH:
-            return "the node has no credentials: connect without one"
+            return "the node has no credentials: connect without a credential"
         self._key.on_failure(self.endpoint, self._cluster_key)
         return (
             f"no handshake: the cluster may have another key than {self._key.path} names,"

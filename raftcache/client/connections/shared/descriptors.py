@@ -1,4 +1,4 @@
-"""Finds out whether the process can open more files, before libzmq tries it.
+"""Finds out whether the process can open more files, before libzmq tries to open a socket.
 
 libzmq aborts the process if it can't start its threads, and does not report that it has failed to
 open a TCP socket.
@@ -17,7 +17,8 @@ FOR_CONTEXT: Final = 16
 FOR_CONNECTION: Final = 5
 """A connection takes four, and the lookup of its host one for a moment."""
 FEW: Final = 32
-"""With fewer, other threads may take the last one before libzmq opens a TCP socket."""
+"""With fewer free descriptors, other threads may take the last descriptor before libzmq opens a TCP
+socket."""
 SHORTAGE: Final = (
     "this process has too many open files: close some, or raise the limit with `ulimit -n`"
 )

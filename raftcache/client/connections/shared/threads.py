@@ -31,7 +31,7 @@ allocate_lock: Callable[[], Any] = original("_thread", "allocate_lock")
 get_ident: Callable[[], int] = original("_thread", "get_ident")
 sleep: Callable[[float], None] = original("time", "sleep")
 new_poll: Callable[[], Any] | None = original("select", "poll") if hasattr(select, "poll") else None
-"""eventlet removes it."""
+"""None if ``select.poll`` is missing, as under eventlet."""
 
 
 _WAKE_S = 0.1

@@ -13,7 +13,8 @@ _VALID_MS: Final = 10_000
 """How long the result of probing an endpoint is cached."""
 _ANSWER_S: Final = 2.0
 _PING: Final = b"PING\r\n\r\n"
-"""Redis answers it, and an HTTP server refuses it. ZeroMQ sends its greeting in any case."""
+"""A probe that Redis answers, and that an HTTP server refuses. ZeroMQ sends its greeting in any
+case."""
 _GREETING: Final = b"\xff\0\0\0\0\0\0\0\1\x7f\3\0NULL".ljust(64, b"\0")
 """The ZMTP 3.0 greeting. The peer replies with its own greeting, followed by its socket type."""
 _EVENTS_SOCKET: Final = b"Socket-Type\0\0\0\4XPUB"

@@ -18,7 +18,7 @@ from . import descriptors
 
 
 class _Shared(zmq.Context["zmq.Socket[bytes]"]):
-    """The context itself. No socket refers to it, so that closed ones do not keep it alive."""
+    """The context itself. No socket refers to it, so that closed sockets do not keep it alive."""
 
     started_in: int | None = None
     """The generation of the process in which its threads run."""
@@ -75,14 +75,14 @@ class ZmqContext:
 
     @property
     def is_inherited(self) -> bool:
-        """Whether it was created before a fork: its threads and sockets are the parent's."""
+        """Whether the context's threads and sockets belong to the parent of a fork."""
         return self._generation != generation()
 
     def started(self) -> "zmq.Context[zmq.Socket[bytes]]":
         """Return the context for new sockets.
 
         Raises:
-            ZMQError: The process has too few file descriptors left to start one.
+            ZMQError: The process has too few file descriptors left to start the context.
         """
         if self._sockets is None and (shared := _running()) is not None:
             self._sockets = _use(shared)

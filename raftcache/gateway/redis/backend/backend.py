@@ -276,7 +276,7 @@ class Backend:
             async with asyncio.timeout(None if until is None else until - monotonic()):
                 await self._wait_for_release(earlier, operations, context)
         except TimeoutError:
-            raise MustWaitError("a large transaction or command has the keys") from None
+            raise MustWaitError("a large transaction or command has locked the keys") from None
 
     async def _wait_for_release(
         self, earlier: list[Reservation], operations: list[Operation], context: CommandContext

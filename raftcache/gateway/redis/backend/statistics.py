@@ -35,7 +35,7 @@ class Statistics:
         """Ask the cluster.
 
         Raises:
-            ReplyError: It has not answered.
+            ReplyError: The cluster has not answered.
         """
         await self._refresh.wait()
         if self._error is not None:

@@ -83,5 +83,5 @@ class Watch:
         former = self._cluster_id
         self._cluster_id = reply.get("cluster_id", "")
         if former and former != self._cluster_id:
-            raise Compacted("a new cluster has replaced the one that was watched", oldest=1)
+            raise Compacted("a new cluster has replaced the watched cluster", oldest=1)
         return reply

@@ -16,12 +16,12 @@ PREFIXES: Final = REDIS_PREFIXES
 DATABASE_COUNT: Final = len(PREFIXES)
 
 MISSING_KEY: Final = b"redis/\xff/missing"
-"""It is in no database, so no command creates it."""
+"""This key is in no database, so no command creates it."""
 _CLOCK_DRIFT_MS_MAX: Final = 250
 
 
 def end_of(key: bytes) -> bytes:
-    """Return the first key after the database of a key; an empty one if it is in none."""
+    """Return the first key after the database of a key; empty for a key outside all databases."""
     prefix = next((prefix for prefix in PREFIXES if key.startswith(prefix)), None)
     return b"" if prefix is None else prefix[:-1] + bytes([prefix[-1] + 1])
 

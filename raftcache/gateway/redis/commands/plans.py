@@ -39,7 +39,7 @@ class Plan(msgspec.Struct, frozen=True):
     expected: Mapping[str, str] | None = None
     """The error texts for error codes of the store."""
     fallback: Callable[[], Coroutine[Any, Any, Reply]] | None = None
-    """Executes the command in several requests, if it has exceeded the limits of one."""
+    """Executes the command in several requests, if it has exceeded the limits of one request."""
     any_type: bool = False
     """Whether ``reply`` also gets the failures of operations whose keys have another type."""
     returns_old_value: bool = False
@@ -47,7 +47,7 @@ class Plan(msgspec.Struct, frozen=True):
 
     @property
     def writes(self) -> bool:
-        """Whether it may change anything."""
+        """Whether the plan may change anything."""
         return has_writes(self.operations)
 
     def answer(self, results: Results) -> Reply:

@@ -1,7 +1,7 @@
 """Delays a subscription's confirmation, and all later output, until all gateways know of it.
 
 The connection goes on executing commands meanwhile. Celery subscribes once for each task on one
-connection, and would miss results if each subscription waited for the one before it.
+connection, and would miss results if each subscription waited for the previous subscription.
 """
 
 import asyncio

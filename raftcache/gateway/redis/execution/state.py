@@ -84,7 +84,7 @@ class ClientState:
     context: CommandContext
     """The context of the running command. The pipeline sets it when the command starts."""
     arrival_ms: int = 0
-    """The Unix time since which it has had commands that have not begun."""
+    """The Unix time since which the connection has had commands that have not begun."""
     protocol: int = 2
     token: bytes = b""
     role: Role = Role.NONE

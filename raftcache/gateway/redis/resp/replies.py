@@ -1,7 +1,7 @@
 """The values that commands return, and their encoding in RESP2 and RESP3.
 
 ``bytes`` is a bulk string, ``int`` an integer, ``None`` the null string, ``list`` an array and
-``dict`` a map. ``float`` and ``bool`` are those of RESP3. The classes here are the other types.
+``dict`` a map. ``float`` and ``bool`` are the types of RESP3. The classes here are the other types.
 """
 
 import enum

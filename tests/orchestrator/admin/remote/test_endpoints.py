@@ -19,5 +19,5 @@ def test_an_address_that_others_can_not_reach_is_refused(text: str) -> None:
 
 @pytest.mark.parametrize("url", ["http://n1:7480", "redis://n1:7479/15"])
 def test_the_address_of_a_gateway_is_recognised(url: str) -> None:
-    with pytest.raises(ValueError, match="no address of a node, but of a gateway"):
+    with pytest.raises(ValueError, match="the address of a gateway, not of a node"):
         parse_endpoint(url)

@@ -100,7 +100,7 @@ def test_other_commands_say_that_they_are_for_this_host(verb: str) -> None:
         (["kill", "n1", "--endpoints", NOWHERE], "`kill` is not for --endpoints"),
         (["get", "k", "--key", "x", "--state", "x"], "--key is for --endpoints"),
         (["get", "k", "--key", "no-file", "--endpoints", NOWHERE], "no-file does not exist"),
-        (["get", "k", "--endpoints", "a:b"], "'a:b' is no address"),
+        (["get", "k", "--endpoints", "a:b"], "'a:b' is not an address"),
         (["--endpoints", NOWHERE, "get", "k", "--file", "cluster.yaml"], "name two clusters"),
         (["snapshot", "restore", "x", "--endpoints", NOWHERE], "raftcache node --restore FILE"),
         (["add", "n4", "--endpoints", NOWHERE], "a NAME and its --address are needed"),
@@ -120,7 +120,7 @@ def test_a_wrong_variable_is_named(monkeypatch):
     code, _, err = run_here("get", "k")
 
     assert code == 64
-    assert "RAFTCACHE_ENDPOINTS: 'http://n1' is no address" in err
+    assert "RAFTCACHE_ENDPOINTS: 'http://n1' is the address of a gateway" in err
 
 
 def test_advice_is_for_the_cluster_at_the_endpoints() -> None:

@@ -42,7 +42,7 @@ def test_files_that_were_changed_are_only_replaced_with_force(here, capsys):
     (here / "files" / "n1.example.env").unlink()
 
     assert main(command) == 78
-    assert "raftcache.service exists with another content" in capsys.readouterr().err
+    assert "raftcache.service exists with different content" in capsys.readouterr().err
     assert [path.name for path in sorted(unit.parent.iterdir())] == [
         "n2.example.env",
         "raftcache.service",

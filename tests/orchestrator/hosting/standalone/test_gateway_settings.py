@@ -32,11 +32,11 @@ def test_a_flag_precedes_its_variable_and_that_the_general_one():
             "--tls-certificate, --tls-key, --tokens are missing: other hosts can reach 192.0.2.1",
         ),
         (NODES | TLS | {"tls-key": ""}, "--tls-key is missing: HTTPS needs it"),
-        (NODES | TLS | {"names": "a:80"}, "'a:80' is no host name"),
+        (NODES | TLS | {"names": "a:80"}, "'a:80' is not a host name"),
         (NODES | {"redis": "192.0.2.1:7479"}, "other hosts can reach 192.0.2.1"),
         (NODES | {"redis-advertise": "a.example:7479"}, "--redis is missing"),
         (NODES | {"limits-value": "0"}, "--limits-value: "),
-        ({"endpoints": "n1:x"}, "is no address"),
+        ({"endpoints": "n1:x"}, "is not an address"),
     ],
 )
 def test_an_error_says_what_is_missing(given, what):

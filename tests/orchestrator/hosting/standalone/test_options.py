@@ -95,7 +95,7 @@ def test_an_item_of_join_that_is_no_address_is_refused(tmp_path, item):
     """Without that address, fewer nodes would create the cluster."""
     file = written(tmp_path, f"data: d\njoin:\n  - n1.example\n  - {item}\n")
 
-    with pytest.raises(OrchestratorError, match=r":3:3: join: .* is no name of a host"):
+    with pytest.raises(OrchestratorError, match=r":3:3: join: .* is not a host name"):
         settings(file=file)
 
 
@@ -115,13 +115,13 @@ def test_the_advertised_port_is_that_of_listen_unless_given():
         ({"data": "d", "listen": "n1.example"}, "--listen: 'n1.example' is a name"),
         ({"data": "d", "listen": "127.0.0.1:65500"}, "--listen: port 65500 is not allowed"),
         ({"data": "d", "advertise": "n1:0"}, "--advertise: port 0 is not allowed"),
-        ({"data": "d", "join": "a b"}, "--join: 'a b' is no name of a host"),
+        ({"data": "d", "join": "a b"}, "--join: 'a b' is not a host name"),
         ({"data": "d", "join": "n1, tcp://n1:7400"}, "--join: an address is listed twice"),
         ({"data": "d", "join": ""}, "--join: the value is empty"),
-        ({"data": "d", "join": "n1..example"}, "'n1..example' is no name of a host"),
-        ({"data": "d", "join": f"{'a' * 64}.example"}, "is no name of a host"),
-        ({"data": "d", "join": "10.0.0.256"}, "'10.0.0.256' is no IP address"),
-        ({"data": "d", "join": "n1=http://n1:2380"}, "'n1=http://n1:2380' is no address"),
+        ({"data": "d", "join": "n1..example"}, "'n1..example' is not a host name"),
+        ({"data": "d", "join": f"{'a' * 64}.example"}, "is not a host name"),
+        ({"data": "d", "join": "10.0.0.256"}, "'10.0.0.256' is not an IP address"),
+        ({"data": "d", "join": "n1=http://n1:2380"}, "'n1=http://n1:2380' is not an address"),
         ({"data": "d", "join": "fe80::1"}, "write an IPv6 address in brackets"),
         ({"data": "d", "http": "8080"}, "--http: '8080' is not an address: write HOST:PORT"),
         ({"data": "d", "expect": "none"}, "--expect: 'none' is not allowed; expected a whole"),

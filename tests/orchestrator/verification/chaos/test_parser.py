@@ -240,7 +240,7 @@ REFUSALS = [
     ),
     (
         "duration: 1h\nsteps:\n  - {every: 1s, kill: n1}",
-        "3:1: steps: they would run 3,599 times, this one 3,599 times; at most 1,000 in all",
+        "3:1: steps: they would run 3,599 times, this step 3,599 times; at most 1,000 in all",
     ),
 ]
 

@@ -37,7 +37,12 @@ steps: []
         ("refused", [], {}, None),
         ("refused", [1], DONE, "a job was added although it was refused"),
         ("accepted", [1, 2], {"results": {"a": 2}}, TWICE),
-        ("accepted", [1, 2], DONE | SET_ASIDE, "a job was set aside although its result was"),
+        (
+            "accepted",
+            [1, 2],
+            DONE | SET_ASIDE,
+            "a job was marked as failed although its result was",
+        ),
         ("accepted", [1, 1], DONE, TOO_OFTEN),
         ("accepted", [1, 2, 3], DONE, TOO_OFTEN),
         ("accepted", [2], DONE, UNSEEN),

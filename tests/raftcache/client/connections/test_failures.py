@@ -191,7 +191,7 @@ def test_malformed_reply_is_dropped_and_counted(kind, body):
 
     with FakeNode(script) as node, client_of(kind, node) as client:
         ends_with(
-            Timeout, lambda s: client.set("k", "v", timeout=s), match="1 frames were no reply"
+            Timeout, lambda s: client.set("k", "v", timeout=s), match="1 frames were not replies"
         )
 
 

@@ -84,7 +84,7 @@ def test_release_needs_no_argument(client, name, store):
         made.release()
         assert held.lost
         assert store.values == {}
-    with pytest.raises(RuntimeError, match="holds no place of 'l'"):
+    with pytest.raises(RuntimeError, match="holds no lease on 'l'"):
         made.release()
 
 
@@ -103,7 +103,7 @@ def test_a_thread_does_not_release_the_lock_of_another(node):
         lock = Lock(client, "l")
         held = lock.acquire()
         assert pool.submit(lock.acquire, 0).result() is None
-        with pytest.raises(RuntimeError, match="holds no place"):
+        with pytest.raises(RuntimeError, match="holds no lease"):
             pool.submit(lock.release).result()
         assert not held.lost
 

@@ -47,7 +47,7 @@ def test_the_setting_gives_the_address(text, address):
 @pytest.mark.parametrize(
     ("section", "problem"),
     [
-        ("redis: 6379", "is no address and port; use 127.0.0.1:7479 or auto"),
+        ("redis: 6379", "is not an address and port; use 127.0.0.1:7479 or auto"),
         ("redis: '0.0.0.0:6379'", "is not a loopback address, so it needs `gateway.tls`"),
         ("redis: 'localhost:7501'", "7501 is among the ports of the nodes; 7479 is not"),
         ("redis: auto, http: 'localhost:7479'", "7479 is also the port of gateway.http"),

@@ -20,7 +20,7 @@ class Prediction(NamedTuple, Generic[Settings]):
 
     survey: Survey
     policy: RedisPolicy | None
-    """None if it is unknown."""
+    """None if the eviction policy is unknown."""
     suggested: Settings
 
 

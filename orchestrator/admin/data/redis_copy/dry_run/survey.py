@@ -33,10 +33,10 @@ class KeyKind(NamedTuple):
     destination: int
     expires: bool
     is_value: bool
-    """Whether it is a string or a hash, as cached values are and queues are not."""
+    """Whether the key is a string or a hash, as cached values are and queues are not."""
     belongs_to_jobs: bool
     is_protected: bool
-    """Whether it is pinned, or covered by the present ``cache.never_evict``."""
+    """Whether the key is pinned, or covered by the present ``cache.never_evict``."""
 
 
 @dataclass(slots=True)
