@@ -1,6 +1,6 @@
 # Sourced by the commands beside it: finds or makes the project's own Python, then becomes it.
 #
-#   launch run|dev ARGUMENTS...     run: what a cluster needs; dev: what the tests need as well
+#   launch run|dev|docs ARGUMENTS...     with the packages for a cluster, the tests or the manual
 #
 # The usual way through is the first test below: two files compared by age and one line read, no
 # process started, no network. Everything else is bin/bootstrap.py, which any Python can start.

@@ -1,11 +1,13 @@
-"""Every page and heading that a link, a message, the help or a comment names exists."""
+"""Every page and heading that a link, a message, the help or a comment names exists.
+
+``bin/docs build`` checks the links in the manual and in the changelog.
+"""
 
 import re
 from pathlib import Path
 
 import pytest
 
-from tests.support.pages import PAGES
 from tests.support.paths import ROOT
 
 FENCED = re.compile(r"^ *```.*?^ *```$", re.MULTILINE | re.DOTALL)
@@ -32,7 +34,7 @@ def links(page: Path) -> list[tuple[Path, str]]:
 
 @pytest.mark.parametrize(
     "page",
-    [*PAGES, ROOT / "CHANGELOG.md", *sorted(ROOT.glob("benchmarks/**/*.md"))],
+    [ROOT / "README.md", *sorted(ROOT.glob("benchmarks/**/*.md"))],
     ids=lambda page: str(page.relative_to(ROOT)),
 )
 def test_every_link_has_a_target(page: Path) -> None:
@@ -51,9 +53,3 @@ def test_every_page_that_the_source_names_exists() -> None:
 
     assert named
     assert [one for one in sorted(named) if not exists(ROOT / one[1], one[2])] == []
-
-
-def test_the_index_lists_every_page() -> None:
-    index = ROOT / "docs/README.md"
-
-    assert set(PAGES) - {path for path, _ in links(index)} - {index, ROOT / "README.md"} == set()
