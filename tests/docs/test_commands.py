@@ -153,9 +153,7 @@ def test_the_celery_example_of_the_readme_gets_all_results(tmp_path: Path, base_
     [example] = [block.text for block in blocks(ROOT / "README.md") if "shop.py" in block.text]
     clean_up = "trap 'kill $! || true; bin/cluster down' EXIT"
 
-    done = Reader(tmp_path, base_port, installed=None).type(
-        f"{clean_up}\nbin/cluster up\n{example}wait"
-    )
+    done = Reader(tmp_path, base_port, installed=None).type(f"{clean_up}\n{example}wait")
 
     assert done.returncode == 0, done.stdout
     assert "200 of 200 results" in done.stdout

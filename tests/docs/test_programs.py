@@ -60,16 +60,16 @@ def test_readme_program_runs(raft_cluster: RaftCluster, capsys) -> None:
     exec(program.replace("local(", "local(timeout=120, "), {})  # noqa: S102 - our own page
 
     assert capsys.readouterr().out == "sending to ada\n"
-    assert raft_cluster.client(timeout=120).get("sent") == b"1"
+    assert raft_cluster.client(timeout=120).get("apples") == b"3"
 
 
 def test_readme_program_with_pyzmq_runs(raft_cluster: RaftCluster, capsys) -> None:
     [program] = [text for text in programs(ROOT / "README.md") if "zmq" in text]
-    raft_cluster.client(timeout=120).set("greeting", "hello")
+    raft_cluster.client(timeout=120).set("visits", "6")
 
     exec(program.replace("tcp://127.0.0.1:7401", raft_cluster.endpoints[0]), {})  # noqa: S102
 
-    assert capsys.readouterr().out == "hello\n"
+    assert capsys.readouterr().out == "7\n"
 
 
 def test_the_consumer_group_of_the_guide_processes_new_and_abandoned_entries(
