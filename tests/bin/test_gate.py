@@ -83,6 +83,8 @@ def test_released():
 PASSING_STEPS = {
     "tests/install.sh": "",
     "fakes/python3": "",
+    "bin/docs": "",
+    ".venv/bin/mypy": "",
     "bin/test": 'echo "$RAFTCACHE_PYTHON"',
 }
 
@@ -172,6 +174,7 @@ def run_ci(folder, fakes):
         shutil.copy(ROOT / name, folder / name)
     (folder / "fakes").mkdir()
     for name, code in fakes.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(f'#!/bin/sh\necho "$*" >>calls\n{code}\n')
         (folder / name).chmod(0o755)
     for name in ("cat", "dirname", "flock", "id", "mkdir", "rm", "sleep", "touch"):

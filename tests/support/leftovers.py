@@ -4,7 +4,6 @@
 teardown, and it does not reach clusters, which have sessions of their own.
 """
 
-import ctypes
 import json
 import os
 import signal
@@ -16,11 +15,12 @@ from pathlib import Path
 
 import psutil
 
+from raftcache.common.system.orphans import adopt_orphans
+
 GRACE_SECONDS = 15
 """The time that an interrupted command has to end by itself."""
 
 _CLEANUPS_VARIABLE = "RAFTCACHE_TEST_CLEANUPS"
-_PR_SET_CHILD_SUBREAPER = 36
 
 
 def clean_up_after_the_run(*command):
@@ -32,7 +32,7 @@ def clean_up_after_the_run(*command):
 
 def main(command):
     """Return the exit code of the command, as a shell reports it."""
-    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # Daemons remain descendants.
+    adopt_orphans()  # Daemons remain descendants.
     signal.signal(signal.SIGALRM, lambda _number, _frame: _kill_descendants())
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:
