@@ -14,6 +14,7 @@ import pytest
 from orchestrator.hosting.config.spec import PORT_BAND
 from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.effort import scaled
+from tests.support.macos import make_macos_python
 from tests.support.pages import PAGES, Block, blocks, files, steps
 from tests.support.paths import ROOT
 from tests.support.shell import run_here
@@ -147,6 +148,12 @@ def test_documented_commands_work_with_the_installed_package(
 ) -> None:
     """There, `bin/cluster` is called `raftcache`, and `.venv/bin/python` is `python`."""
     follow_all(page, Reader(tmp_path, base_port, installed=programs))
+
+
+def test_the_commands_of_the_readme_work_in_imitated_macos(tmp_path: Path, base_port: int) -> None:
+    programs = make_macos_python(tmp_path / "macos")
+
+    follow_all(ROOT / "README.md", Reader(tmp_path, base_port, installed=programs))
 
 
 def test_the_celery_example_of_the_readme_gets_all_results(tmp_path: Path, base_port: int) -> None:

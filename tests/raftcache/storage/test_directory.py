@@ -242,6 +242,16 @@ def test_os_durability_refuses_a_reboot_after_an_unclean_shutdown(durability: Du
         reopen(DIRECTORY, disk, durability=durability, boot_id="boot-2")
 
 
+def test_os_durability_without_a_boot_id_takes_every_crash_for_a_power_failure() -> None:
+    disk = written_disk([])
+    for clean in (True, False):
+        wal, _ = reopen(DIRECTORY, disk, durability="os", boot_id="")
+        wal.close(clean=clean)
+
+    with pytest.raises(WrongDirectory, match="no boot ID"):
+        reopen(DIRECTORY, disk, durability="os", boot_id="")
+
+
 @pytest.mark.parametrize("call", ["write", "sync"])
 def test_os_durability_shutdown_after_a_disk_error_is_unclean(call: str) -> None:
     disk = written_disk([])
