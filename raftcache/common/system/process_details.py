@@ -70,7 +70,7 @@ def hides_environments() -> bool:
 def python_showing(variables: Mapping[str, str], python: str = sys.executable) -> list[str]:
     """Return the start of a Python command for which :func:`variable_of` finds these variables.
 
-    They must be in its environment, too.
+    Where environments are visible, it adds nothing, and only the environment counts.
     """
     command = [python]
     if hides_environments():

@@ -11,8 +11,7 @@ from typing import NamedTuple
 from .host import namespace_of
 from .process_details import ask_psutil, variable_of
 
-FIRST_FOLDER_VARIABLE = "PWD"
-"""The folder in which a process was started. macOS may forget the path of a deleted folder."""
+_FIRST_FOLDER = "first_folder"
 _DELETED = " (deleted)"
 
 
@@ -32,6 +31,14 @@ class Folder(NamedTuple):
 def link_to_folder_of(pid: int) -> Path | None:
     """Return a link to the working directory of a process; None if the system has no such links."""
     return Path(f"/proc/{pid}/cwd") if sys.platform == "linux" else None
+
+
+def folder_mark(folder: Path) -> dict[str, str]:
+    """Return what a process in this folder must show (``python_showing``) on macOS.
+
+    Without it, a deleted folder may have no path, or be taken for a new folder with its path.
+    """
+    return {_FIRST_FOLDER: f"{folder.stat().st_ino}:{folder.resolve()}"}
 
 
 def folder_of(pid: int) -> Folder | None:
@@ -55,11 +62,12 @@ def _folder_behind(link: Path, pid: int) -> Folder:
 
 def _folder_from_psutil(pid: int) -> Folder | None:
     present = ask_psutil(pid, lambda process: process.cwd())
-    name = variable_of(pid, FIRST_FOLDER_VARIABLE) if present == "" else present
-    if not name:
+    inode, _, first_path = (variable_of(pid, _FIRST_FOLDER) or "").partition(":")
+    if present is None or not (present or first_path):
         return None
-    path = Path(name)
-    return Folder(path, deleted=not present or not path.exists(), link=path)
+    path = Path(present or first_path)
+    exists = present != "" and path.exists() and inode in {"", str(path.stat().st_ino)}
+    return Folder(path, deleted=not exists, link=path)
 
 
 def is_same(path: Path, other: Path | str) -> bool:

@@ -14,8 +14,9 @@ import pytest
 from orchestrator.hosting.processes.runs import PID_FILE, check_listener
 from raftcache.common.system import disk, tcp_state
 from raftcache.common.system.host import kernel_boot_id
-from raftcache.common.system.process_details import all_pids
+from raftcache.common.system.process_details import all_pids, python_showing
 from raftcache.common.system.process_state import Process, identify, send
+from raftcache.common.system.working_folders import Folder, folder_mark, folder_of
 from tests.support.macos.imitation import F_FULLFSYNC, ConnectionInfo, failure
 
 
@@ -55,6 +56,22 @@ def test_an_unknown_listener_is_accepted_only_in_its_own_folder(tmp_path, monkey
         assert not check_listener(connection, tmp_path)
         monkeypatch.chdir(tmp_path)
         assert check_listener(connection, tmp_path)
+
+
+@pytest.mark.parametrize("keeps_path", [False, True])
+def test_a_new_folder_is_not_taken_for_a_deleted_folder(tmp_path, monkeypatch, keeps_path):
+    folder = tmp_path / "run"
+    folder.mkdir()
+    monkeypatch.chdir(folder)
+    arguments = python_showing(folder_mark(folder))
+    monkeypatch.setattr(psutil.Process, "cmdline", lambda _: arguments)
+    assert not folder_of(os.getpid()).deleted
+
+    folder.rmdir()
+    folder.mkdir()
+    monkeypatch.setattr(psutil.Process, "cwd", lambda _: str(folder) if keeps_path else "")
+
+    assert folder_of(os.getpid()) == Folder(folder, deleted=True, link=folder)
 
 
 @pytest.mark.parametrize("sync", [disk.sync_data, disk.sync_all])

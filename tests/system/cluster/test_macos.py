@@ -14,6 +14,7 @@ from orchestrator.hosting.config.spec import GATEWAY_OFFSET, REDIS_OFFSET
 from orchestrator.hosting.folder.state import port_offsets
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.common.system.process_state import identify, is_alive, send
+from tests.support.lua import needs_lua
 from tests.support.macos import make_macos_python
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -35,7 +36,7 @@ def test_a_value_survives_a_crash(raft_cluster):
     assert sys.platform == "darwin" and not os.path.exists("/proc/self")
     with Client.local(timeout=60) as cache:
         cache.set("a", "1")
-        raft_cluster.kill("n1", wait=False)
+        raft_cluster.kill("n1")
         raft_cluster.start()
         assert cache.get("a") == b"1"
 """
@@ -83,6 +84,7 @@ def base_port(mac):
         assert "no process, no port and no socket is left" in mac.run("raftcache", "down")
 
 
+@needs_lua
 def test_gateways_and_commands_work(mac, base_port):
     with socket.create_server(("127.0.0.1", base_port + 1)):
         assert f"pid {os.getpid()}" in mac.run("raftcache", "up", code=78)
@@ -91,7 +93,7 @@ def test_gateways_and_commands_work(mac, base_port):
 
     mac.run("raftcache", "kill", "n1", "--no-wait")
     events = f"http://127.0.0.1:{base_port + GATEWAY_OFFSET}/api/v1/events"
-    with urllib.request.urlopen(events, timeout=BOUND_S) as lines:  # noqa: S310 - our gateway
+    with urllib.request.urlopen(events, timeout=BOUND_S) as lines:
         assert any(b'"process":"ended"' in line for line in lines)
     mac.run("raftcache", "start")  # With `durability: os`, this needs the boot ID.
 
