@@ -168,6 +168,17 @@ def has_text_outside_docstrings(source: str, text: str) -> bool:
     return any(text in str(constant.value) for constant in constants)
 
 
+def test_only_the_system_package_uses_the_paths_of_linux() -> None:
+    """Ruff forbids the calls that differ between systems, but it does not look into strings."""
+    linux_path = re.compile(r"""["']/(proc|sys|dev/shm)\b""")
+
+    folders = {
+        name.rpartition("/")[0] for name, text in shipped_sources() if linux_path.search(text)
+    }
+
+    assert folders == {"raftcache/common/system"}
+
+
 def test_messages_take_the_name_of_the_command_from_one_constant() -> None:
     folders = ("orchestrator/", "raftcache/gateway/", "raftcache/node/", "raftcache/storage/")
     sources = {name: source for name, source in python_files() if name.startswith(folders)}

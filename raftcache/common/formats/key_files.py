@@ -20,6 +20,7 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 import msgspec
 import zmq
 
+from raftcache.common.system.host import HAS_FILE_MODES
 from raftcache.errors import KeyFileError
 
 FORMAT: Final = 1
@@ -227,7 +228,7 @@ def _check_access(path: Path, status: os.stat_result, *, is_secret: bool) -> Non
     """
     if not stat.S_ISREG(status.st_mode):
         raise KeyFileError(f"{path} is not a file")
-    if os.name != "posix":
+    if not HAS_FILE_MODES:
         return
     if status.st_uid not in (0, os.geteuid()):
         raise KeyFileError(

@@ -4,6 +4,9 @@ import os
 import sys
 from pathlib import Path
 
+HAS_FILE_MODES = sys.platform != "win32"
+"""Whether the owner and the mode of a file decide who may read it."""
+
 _UUID_BYTES = 37
 """The size of a UUID as text, with the terminator."""
 
