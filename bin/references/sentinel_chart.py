@@ -1,4 +1,4 @@
-"""Draws the chart of the README from the runs of Celery in performance.md.
+"""Draws the chart of the README from the runs of Celery in benchmarks.md.
 
 .venv/bin/python -m bin.references.sentinel_chart
 """
@@ -35,7 +35,7 @@ text {{ font: 14px system-ui, sans-serif; fill: #1f2328; fill: var(--text) }}
 
 def figures() -> list[tuple[float, float, int]]:
     """Return each row's lost tasks in per cent, its pause in seconds, and its workers' exits."""
-    page = (DOCS / "concepts/performance.md").read_text(encoding="utf-8")
+    page = (DOCS / "internals/benchmarks.md").read_text(encoding="utf-8")
     section = page.partition("# Celery in a failover\n")[2].partition("\n#")[0].replace(",", "")
     rows = re.findall(r"\| (\d+) \| (\d+) \| ([\d.]+) s \| (\d+) \|", section)
     return [

@@ -114,7 +114,7 @@ def test_limits_are_those_of_the_code(what: str, number: int) -> None:
 
 
 def test_every_scenario_is_on_its_page() -> None:
-    page = (ROOT / "docs/concepts/chaos.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/scenarios.md").read_text(encoding="utf-8")
     names = [
         path.stem for path in (ROOT / "orchestrator/verification/chaos/scenarios").glob("*.yaml")
     ]

@@ -41,15 +41,51 @@ def test_the_programs_of_a_page_run(name: str, raft_cluster: RaftCluster, tmp_pa
     assert done.returncode == 0, done.stderr
 
 
-@pytest.mark.feature("protocol")
-def test_first_program_of_the_protocol_runs(raft_cluster: RaftCluster) -> None:
+@pytest.fixture
+def req_client(raft_cluster: RaftCluster) -> dict[str, Any]:
+    """Run the client of the protocol page, with the leader as its first node; return its names."""
     program = programs(ROOT / "docs/reference/protocol.md")[0]
+    endpoints = map(raft_cluster.endpoint, [raft_cluster.leader, *raft_cluster.followers])
     names: dict[str, Any] = {}
+    assert SHOWN in program
+    exec(program.replace(SHOWN, ",".join(endpoints)), names)  # noqa: S102 - our own page
+    return names
 
-    exec(program.replace("tcp://127.0.0.1:7401", raft_cluster.endpoints[0]), names)  # noqa: S102
-    names["socket"].close(linger=0)
 
+@pytest.mark.feature("protocol")
+def test_first_program_of_the_protocol_runs(req_client, raft_cluster: RaftCluster) -> None:
     assert raft_cluster.client(timeout=120).get("greeting") == b"hello"
+    with pytest.raises(RuntimeError, match="wrong_type"):
+        req_client["cache"].write({"op": "incr", "key": "greeting"})
+
+
+def test_req_client_writes_once_if_a_reply_is_lost_with_the_leader(req_client, raft_cluster):
+    send_once = req_client["send_once"]
+
+    def lose_first_result(endpoint, request, timeout_ms):
+        reply = send_once(endpoint, request, timeout_ms)
+        if request["op"] != "incr" or not reply["ok"]:
+            return reply
+        req_client["send_once"] = send_once
+        leader = raft_cluster.leader
+        raft_cluster.kill(leader)
+        return send_once(raft_cluster.endpoint(leader), request, timeout_ms)
+
+    req_client["send_once"] = lose_first_result
+
+    assert req_client["cache"].write({"op": "incr", "key": "n"})["value"] == 1
+    assert req_client["cache"].write({"op": "incr", "key": "n"})["value"] == 2
+
+
+def test_req_client_does_not_call_a_write_refused_after_an_unknown_attempt(req_client) -> None:
+    replies = [
+        {"ok": False, "error": "timeout", "applied": "unknown"},
+        {"ok": False, "error": "no_space", "applied": "no"},
+    ]
+    req_client["send_once"] = lambda *_: replies.pop(0)
+
+    with pytest.raises(RuntimeError, match="'no_space', 'applied': 'unknown'"):
+        req_client["cache"].write({"op": "incr", "key": "n"})
 
 
 @pytest.mark.smoke
@@ -95,7 +131,7 @@ def test_the_consumer_group_of_the_guide_processes_new_and_abandoned_entries(
 
 
 def test_every_call_that_replaces_another_works(raft_cluster: RaftCluster) -> None:
-    page = (ROOT / "docs/guides/migration.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/python-calls.md").read_text(encoding="utf-8")
     cells = [line.split(" | ")[1] for line in page.splitlines() if line.startswith("| ")]
     calls = [code for cell in cells for code in re.findall(r"`([A-Za-z_.]+\(.*?\)[^`]*)`", cell)]
     endpoints = ",".join(raft_cluster.endpoints)

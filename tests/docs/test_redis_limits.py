@@ -21,6 +21,7 @@ from raftcache.store.state.watch_tokens import WATCH_TOKENS_MAX
 from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/reference/redis.md").read_text(encoding="utf-8")
+EDGE_CASES = (ROOT / "docs/internals/redis-edge-cases.md").read_text(encoding="utf-8")
 TABLE_OF_LIMITS = re.compile(r"^\| what \| limit \|.*\n.*\n((?:\|.*\n)+)", re.MULTILINE)
 FIGURE = re.compile(r"(\d+(?:,\d{3})*(?:\.\d+)?)(?: ([KMG]iB))?")
 UNITS = {"": 1, "KiB": 2**10, "MiB": 2**20, "GiB": 2**30}
@@ -143,7 +144,7 @@ def test_every_figure_in_the_tables_of_limits_comes_from_the_code() -> None:
 @pytest.mark.parametrize("phrase", PHRASES)
 def test_a_limit_in_the_text_comes_from_the_code(phrase: str) -> None:
     pattern = FIGURE.pattern.join(map(re.escape, phrase.split("{}")))
-    matches = re.finditer(pattern, " ".join(PAGE.split()))
+    matches = re.finditer(pattern, " ".join((PAGE + EDGE_CASES).split()))
 
     assert [figures_in(match[0]) for match in matches] == [PHRASES[phrase]]
 

@@ -15,8 +15,8 @@ from tests.support.paths import ROOT
 
 DOCS = ROOT / "docs"
 PAGE = DOCS / "reference/protocol.md"
-PAGES = (PAGE, DOCS / "internals" / "administration.md")
-"""The second one continues the first."""
+PAGES = (PAGE, DOCS / "internals/gateway-protocol.md", DOCS / "internals/administration.md")
+"""The examples of each page continue from the page before."""
 BLOCK = re.compile(
     r"^```text exchange(?P<more>(?: \w+)*)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL
 )

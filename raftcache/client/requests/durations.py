@@ -1,7 +1,7 @@
 """Checks the durations that programs pass, and decides what unusual values mean.
 
 Each function raises ``TypeError`` or ``ValueError`` with the name of the parameter, unless the
-value has one evident meaning. docs/guides/client-details.md has the rules for users.
+value has one evident meaning. docs/reference/client-details.md has the rules for users.
 """
 
 import math

@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -30,7 +31,7 @@ pytestmark = [
 
 Ask: TypeAlias = Callable[[str, dict[str, Any]], dict[str, Any]]
 """Sends a request to an endpoint and returns the reply."""
-SHOWN_ENDPOINT = "tcp://127.0.0.1:7401"
+SHOWN_ENDPOINT = re.compile(r"tcp://127\.0\.0\.1:740(\d)")
 PROGRAM = Path(__file__).parent / "ask.js"
 
 
@@ -97,9 +98,10 @@ def test_node_js_gets_what_the_page_says(raft_cluster: RaftCluster) -> None:
 def run_shown(language: str, command: list[str], cluster: RaftCluster) -> str:
     """Run the program that the page shows in a language; return what it prints."""
     text = programs(PAGE, language)[0]
-    assert SHOWN_ENDPOINT in text
+    assert SHOWN_ENDPOINT.search(text)
+    text = SHOWN_ENDPOINT.sub(lambda match: cluster.endpoint(f"n{match[1]}"), text)
     done = subprocess.run(
-        [*command, text.replace(SHOWN_ENDPOINT, cluster.endpoints[0])],
+        [*command, text],
         env={**os.environ, "NODE_PATH": str(NODE_MODULES)},
         capture_output=True,
         text=True,

@@ -1,7 +1,8 @@
 """A plan is what a command does: operations of the native protocol, and how to reply.
 
 Making a plan changes nothing. So the same plan serves a single command, a pipeline, a transaction
-and a script. Operations and results are the maps of docs/reference/protocol.md.
+and a script. Operations and results are the maps of docs/reference/protocol.md and
+docs/internals/gateway-protocol.md.
 """
 
 import re
