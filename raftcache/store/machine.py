@@ -11,7 +11,7 @@
 from collections import deque
 from collections.abc import Callable, Mapping
 from itertools import takewhile
-from typing import Any, Final
+from typing import Final
 
 from raftcache.common.process.progress import with_progress
 from raftcache.errors import RaftCacheError
@@ -43,6 +43,7 @@ from .model.commands import (
     Evict,
     EvictByPolicy,
     Group,
+    Part,
     Query,
     RaiseVersion,
     RecordBackup,
@@ -228,7 +229,7 @@ class StateMachine:
         """Return the memory of a key; 0: it does not exist."""
         return self.keyspace.size_of(key, self.keyspace.get(key))
 
-    def dry_run(self, command: Any) -> Effect:
+    def dry_run(self, command: Part) -> Effect:
         """Return what the command of a client would do to the memory if it were applied next."""
         return dry_run(self.keyspace, self._context.limits, command)
 
@@ -261,7 +262,8 @@ class StateMachine:
             if keyspace.flushed.unfinished:
                 keyspace.free_flushed(FREED_MAX)
         elif type(commands[0]) in _EVICTIONS:
-            evictions: list[Any] = list(takewhile(lambda op: type(op) in _EVICTIONS, commands))
+            leading = takewhile(lambda op: type(op) in _EVICTIONS, commands)
+            evictions = [op for op in leading if isinstance(op, (Evict, EvictByPolicy))]
             results += writes.evict_all(context, evictions)
             commands = commands[len(evictions) :]
         if are_plain(commands) and not keyspace.transactions:

@@ -9,7 +9,7 @@ When memory is full, the same search tells the gateways which libraries use the 
 
 from collections.abc import Container, Iterable, Iterator
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
 from raftcache.job_systems.names import (
     CACHE_TYPES,
@@ -20,6 +20,7 @@ from raftcache.job_systems.names import (
 )
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.status import UnprotectedJobs
+from raftcache.store.model.commands import Part
 from raftcache.store.model.records import Span, prefix_end
 from raftcache.store.state.keyspace import Keyspace
 
@@ -46,7 +47,7 @@ class JobSearch:
         self._library_search_due_ms = 0
 
     def library_keys(
-        self, keyspace: Keyspace, now_ms: int, refused: Iterable[Any]
+        self, keyspace: Keyspace, now_ms: int, refused: Iterable[Part]
     ) -> list[tuple[str, bytes]]:
         """Return each library that is found in a job database, with a key that identifies it.
 

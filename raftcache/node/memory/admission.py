@@ -15,7 +15,6 @@ from raftcache.store.model.commands import (
     keys_of,
 )
 
-from .assumptions import transaction_of
 from .evictor import Evictor
 from .exemptions import (
     certain_deletes,
@@ -137,7 +136,7 @@ def _check_job_share(write: Write, ledger: Ledger) -> Wait | Refuse | None:
 
 
 def _uses_evicted_key(command: Command, evictor: Evictor) -> bool:
-    staged = evictor.staged_by(transaction_of(command))
+    staged = evictor.staged_by(command)
     used = keys_of([command]) if staged is None else staged.transaction.staged.keys()
     return not evictor.chosen.keys().isdisjoint(used)
 

@@ -5,14 +5,15 @@ overwriting a string reuses the string's memory. But an earlier entry may evict,
 that string, and the freed memory must not be counted twice.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
-from typing import Any
 
 from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import (
     RESERVING,
+    Command,
     IdempotentCommand,
+    Part,
     ReservingStep,
     TransactionCommit,
     keys_of,
@@ -20,10 +21,10 @@ from raftcache.store.model.commands import (
 from raftcache.store.model.records import Record
 
 
-def transaction_of(command: Any, steps: Collection[type] = RESERVING) -> int | None:
-    """Return the number of a command's large transaction, if the command is one of ``steps``."""
-    step: Any = command.op if type(command) is IdempotentCommand else command
-    return step.number if type(step) in steps else None
+def transaction_of(command: Part) -> int | None:
+    """Return the number of the large transaction for which a command reserves memory."""
+    step: Part = command.op if type(command) is IdempotentCommand else command
+    return step.number if isinstance(step, RESERVING) else None
 
 
 class Assumptions:
@@ -39,7 +40,7 @@ class Assumptions:
         self._replaced: dict[bytes, int] = {}
         """The size of each string that an estimate read. Overwriting it reuses this memory."""
         self.record_bytes = store.keyspace.record_bytes
-        self.commands: list[Any] = []
+        self.commands: list[Command] = []
         """The writes that were considered for the entry."""
 
     @cached_property
@@ -48,10 +49,10 @@ class Assumptions:
         return keys_of(self.commands)
 
     @cached_property
-    def commits(self) -> list[int]:
-        """The large transactions that the writes commit. Their staged keys are in use too."""
-        numbers = [transaction_of(command, {TransactionCommit}) for command in self.commands]
-        return [number for number in numbers if number is not None]
+    def commits(self) -> list[TransactionCommit]:
+        """The commits of large transactions among the writes. Their staged keys are in use too."""
+        steps = [each.op if isinstance(each, IdempotentCommand) else each for each in self.commands]
+        return [step for step in steps if isinstance(step, TransactionCommit)]
 
     def find(self, key: bytes) -> Record | None:
         """Return a key's record, or None if the key does not exist or is about to be evicted."""

@@ -4,11 +4,9 @@ A dry run of a large write can take so long that the client retries meanwhile. I
 its own dry run, the retries would arrive faster than the leader can refuse them.
 """
 
-from typing import Any
-
 from raftcache.store.apply.dry_run import Effect
 from raftcache.store.machine import StateMachine
-from raftcache.store.model.commands import IdempotentBatch, IdempotentCommand
+from raftcache.store.model.commands import IdempotentBatch, IdempotentCommand, Part
 
 
 class DryRuns:
@@ -18,7 +16,7 @@ class DryRuns:
         self._inputs: object = None
         self._effect = Effect(0, {})
 
-    def effect_of(self, command: Any, store: StateMachine) -> Effect:
+    def effect_of(self, command: Part, store: StateMachine) -> Effect:
         """Return how a write would change the memory usage if it were applied next."""
         if type(command) not in {IdempotentCommand, IdempotentBatch}:
             return store.dry_run(command)

@@ -6,7 +6,7 @@ reserve (``admission``), and a failed job may get back the state that it had bef
 """
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from raftcache.common.formats.job_keys import DATA, JOBS, job_key, parse_key, parse_state
 from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
@@ -16,7 +16,6 @@ from raftcache.store.collections.actions import DELIVERIES
 from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import (
     ON_COLLECTIONS,
-    RESERVING,
     ClaimJob,
     CollectionMove,
     CollectionWrite,
@@ -28,6 +27,7 @@ from raftcache.store.model.commands import (
     Flush,
     Group,
     IdempotentCommand,
+    Part,
     Set,
     SetWithOptions,
     Txn,
@@ -35,6 +35,7 @@ from raftcache.store.model.commands import (
     keys_of,
 )
 
+from .assumptions import transaction_of
 from .rewrites import Rewrites
 
 LOCK_VALUE_BYTES_MAX: Final = 1024
@@ -44,16 +45,16 @@ _DELETING: Final = frozenset({Delete, DeleteRange, DeleteUnbound, Flush})
 _ATOMIC: Final = frozenset({Txn, Group, Copy, *ON_COLLECTIONS})
 
 
-def needs_disk_space(command: Any, store: StateMachine) -> bool:
+def needs_disk_space(command: Part, store: StateMachine) -> bool:
     """Return whether a write is refused while the disk has no room for the next snapshot.
 
     That includes a write that frees exactly as much as it adds, because it uses up the log.
     """
     if not command.stores_values() or takes_lock(command, store):
         return False
-    if contains([command], RESERVING):
+    if (number := transaction_of(command)) is not None:
         # Unlike the memory, the disk has no extra room for data that is not reserved yet.
-        return any(store.unreserved_bytes(step.number, "commit") for step in storing_parts(command))
+        return bool(store.unreserved_bytes(number, "commit"))
     if (
         not is_overestimated(command, store)
         or Rewrites(command, store, []).size_bytes > REWRITTEN_BYTES_MAX
@@ -63,7 +64,7 @@ def needs_disk_space(command: Any, store: StateMachine) -> bool:
     return growth >= 0 and bool(changes)
 
 
-def takes_lock(command: Any, store: StateMachine) -> bool:
+def takes_lock(command: Part, store: StateMachine) -> bool:
     """Return whether a command writes the key of a lock, and needs memory for nothing else.
 
     These are small bound keys, and the key in which a lock with a delay names its holder.
@@ -73,7 +74,7 @@ def takes_lock(command: Any, store: StateMachine) -> bool:
     return len(others) < len(parts) and all(op.growth(store) <= 0 for op in others)
 
 
-def only_delivers(command: Any) -> bool:
+def only_delivers(command: Part) -> bool:
     """Return whether a command stores nothing but the pending entries of consumer groups."""
     return all(
         type(op) is CollectionWrite and type(op.action) in DELIVERIES
@@ -81,17 +82,17 @@ def only_delivers(command: Any) -> bool:
     )
 
 
-def retries_jobs(command: Any, store: StateMachine) -> bool:
+def retries_jobs(command: Part, store: StateMachine) -> bool:
     """Return whether a command stores nothing but the states of jobs that exist."""
     return all(_is_state_of_job(op, store) for op in storing_parts(command))
 
 
-def grows_by_deadlines_only(command: Any, store: StateMachine) -> bool:
+def grows_by_deadlines_only(command: Part, store: StateMachine) -> bool:
     """Return whether none of the values that a command stores needs more memory."""
     return all(op.growth(store) <= 0 for op in storing_parts(command))
 
 
-def is_overestimated(command: Any, store: StateMachine) -> bool:
+def is_overestimated(command: Part, store: StateMachine) -> bool:
     """Return whether a command may add less than its ``growth``, so that a dry run is of use."""
     if contains([command], _DELETING | _ATOMIC):
         return True
@@ -99,14 +100,14 @@ def is_overestimated(command: Any, store: StateMachine) -> bool:
     return any(not isinstance(record.value, bytes) for record in records)
 
 
-def may_free(command: Any, store: StateMachine) -> bool:
+def may_free(command: Part, store: StateMachine) -> bool:
     """Return whether a command deletes keys, or names a key that exists."""
     return contains([command], _DELETING) or any(map(store.find, keys_of([command])))
 
 
-def certain_deletes(command: Any) -> set[bytes]:
+def certain_deletes(command: Part) -> set[bytes]:
     """Return keys that are gone if a command changes anything, whatever is applied before it."""
-    while type(command) in {IdempotentCommand, Fenced}:
+    while isinstance(command, (IdempotentCommand, Fenced)):
         command = command.op
     if type(command) is not Txn or command.otherwise:
         return set()
@@ -114,7 +115,7 @@ def certain_deletes(command: Any) -> set[bytes]:
     return deleted - keys_of([op for op in command.then if type(op) is not Delete])
 
 
-def storing_parts(command: Any) -> Iterator[Any]:
+def storing_parts(command: Part) -> Iterator[Part]:
     """Yield the operations of a command that may store a value."""
     if (parts := command.parts()) and not _is_lock(command):
         for part in with_progress(parts):
@@ -123,7 +124,7 @@ def storing_parts(command: Any) -> Iterator[Any]:
         yield command
 
 
-def _is_state_of_job(op: Any, store: StateMachine) -> bool:
+def _is_state_of_job(op: Part, store: StateMachine) -> bool:
     if type(op) is not Set or (job := parse_key(op.key)) is None:
         return False
     queue, folder, job_id = job
@@ -131,7 +132,7 @@ def _is_state_of_job(op: Any, store: StateMachine) -> bool:
     return is_state and store.keyspace.has(job_key(queue, DATA, job_id))
 
 
-def _is_lock(op: Any) -> bool:
+def _is_lock(op: Part) -> bool:
     if type(op) in {ClaimJob, CollectionMove}:
         return True
     if type(op) is Set:  # As in Redis, a subscriber can enable its events in a full cache.

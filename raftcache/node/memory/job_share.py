@@ -1,10 +1,10 @@
 """Measures the job databases against their share of the cache, ``cache.max_job_percent``."""
 
-from typing import Any, Final
+from typing import Final
 
 from raftcache.node.context import NodeContext
 from raftcache.operations import JobWrite
-from raftcache.store.model.commands import RESERVING
+from raftcache.store.model.commands import RESERVING, Part
 
 from .dry_runs import DryRuns
 from .exemptions import storing_parts
@@ -63,7 +63,7 @@ class JobShare:
         usable = limits.cache_bytes * (100 - KEPT_FREE_PERCENT) // 100
         return max(room, usable - self._node.store.data_bytes)
 
-    def growth(self, command: Any, more_growth: int = 0) -> int:
+    def growth(self, command: Part, more_growth: int = 0) -> int:
         """Return an upper bound for the bytes that a write adds to the job databases.
 
         The memory for expiry deadlines is not included. ``more_growth`` is the extra memory that
@@ -73,7 +73,7 @@ class JobShare:
         total = 0
         writes_jobs = False
         for op in storing_parts(command):
-            if type(op) in RESERVING:
+            if isinstance(op, RESERVING):
                 return store.keyspace.transactions.unreserved_bytes(op.number, op.step, prefixes)
             source = getattr(op, "key", b"")
             if getattr(op, "target", source).startswith(prefixes):
@@ -83,7 +83,7 @@ class JobShare:
                     total += store.size_of(source)
         return total + more_growth if writes_jobs else 0
 
-    def net_growth(self, command: Any) -> int:
+    def net_growth(self, command: Part) -> int:
         """Return what a write would add to the job databases if it were applied next."""
         return self.total_of(self._dry_runs.effect_of(command, self._node.store).changes)
 

@@ -19,7 +19,7 @@ from raftcache.store.model.commands import (
     keys_of,
 )
 
-from .assumptions import Assumptions, transaction_of
+from .assumptions import Assumptions
 from .dry_runs import DryRuns
 from .evictor import EVICTIONS_MAX, Evictor
 from .job_share import JobShare
@@ -101,7 +101,7 @@ class Ledger:
         freed_early = self._freed_early()
         self.free -= sum(freed_early.values())
         self._jobs_freed_early = self.job_share.total_of(freed_early) if freed_early else 0
-        self._reused_evictable = None
+        self._reused_evictable = None if self.reused else 0
 
     def add_growth(self, growth: int, job_growth: int) -> None:
         """Charge admitted writes to the entry."""
@@ -160,7 +160,7 @@ class Ledger:
         evictor = self.evictor
         if self._reused_evictable is None:
             self._reused_evictable = evictor.size_of(self.reused)
-        staged = evictor.staged_by(transaction_of(command))
+        staged = evictor.staged_by(command)
         staged_bytes = 0 if staged is None else evictor.size_of_staged(staged)
         unnamed_bytes = evictor.evictable_bytes(keys_of([command]).union(reused))
         return max(0, unnamed_bytes - self._reused_evictable - staged_bytes)
@@ -184,8 +184,8 @@ class Ledger:
         kept = KeptKeys(self._keys_in_use(), self.reused, self.entry.assumptions.keys)
         if self.node.store.keyspace.transactions:
             entries = [self.entry, *[effect for _, effect in self.unapplied]]
-            for number in {number for entry in entries for number in entry.assumptions.commits}:
-                kept.add_staged(self.evictor.staged_by(number))
+            for commit in {commit for entry in entries for commit in entry.assumptions.commits}:
+                kept.add_staged(self.evictor.staged_by(commit))
         return kept
 
     def _keys_in_use(self) -> Container[bytes]:

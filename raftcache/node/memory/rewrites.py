@@ -11,7 +11,7 @@ A delivery to a consumer group stores a pending entry for each stream entry that
 import re
 from collections import Counter
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -27,22 +27,31 @@ from raftcache.store.model.commands import (
     Append,
     CollectionMove,
     CollectionWrite,
+    Command,
     Copy,
+    Incr,
+    IncrExpiring,
     IncrFloat,
     Memory,
+    Part,
+    Set,
+    SetExpiring,
+    SetKeepingTtl,
+    SetWithOptions,
 )
 
 SUM_WEIGHT: Final = 8
 """How often the result of ``incr_float`` counts: it is computed, and is also part of the reply."""
 _SUM_BYTES: Final = 100
 """After a longer sum, later requests must expect a long number under its key."""
+_SETS: Final = (Set, SetExpiring, SetWithOptions, SetKeepingTtl)
 _SHORT_NUMBER: Final = re.compile(rb"[-+]?\d{0,20}(\.\d{0,40})?")
 
 
 class Lengths(msgspec.Struct):
     """What the commands of one entry do to the lengths of values."""
 
-    unexamined: list[Any] = []
+    unexamined: list[Command] = []
     """Commands without copies and appends. They are examined only if a later command has some."""
     written: dict[bytes, int] = {}
     """The longest value that each key gets."""
@@ -78,13 +87,13 @@ class Lengths(msgspec.Struct):
         """Record that a key may get a value of this length."""
         self.written[key] = max(self.written.get(key, 0), length)
 
-    def add(self, op: Any) -> None:
+    def add(self, op: Part) -> None:
         """Record what an operation writes that is no copy or append."""
-        if hasattr(op, "value"):
+        if isinstance(op, _SETS):
             self.write(op.key, len(op.value))
             if not _SHORT_NUMBER.fullmatch(op.value):
                 self.unknown.add(op.key)
-        elif hasattr(op, "by"):
+        elif isinstance(op, (Incr, IncrExpiring, IncrFloat)):
             self.write(op.key, TEXT_BYTES_MAX if type(op) is IncrFloat else len(str(INT64_MIN)))
         elif type(op) is CollectionMove:
             self.moves.append(op)
@@ -124,7 +133,7 @@ class Lengths(msgspec.Struct):
 class Rewrites:
     """The cost of one command, which follows the ``earlier`` ones."""
 
-    def __init__(self, command: Any, store: Memory, earlier: list[Lengths]) -> None:
+    def __init__(self, command: Part, store: Memory, earlier: list[Lengths]) -> None:
         self.size_bytes = 0
         """The bytes that the command writes and does not contain. Its time and garbage grow with
         them."""
@@ -253,7 +262,7 @@ class Rewrites:
         return self.lengths.after(key, self._before[key])
 
 
-def _operations(command: Any) -> Iterator[Any]:
+def _operations(command: Part) -> Iterator[Part]:
     if parts := command.parts():
         for part in with_progress(parts):
             yield from _operations(part)

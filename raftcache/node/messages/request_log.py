@@ -9,7 +9,7 @@ from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterator
 from functools import cache, partial
 from itertools import chain, repeat
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -32,6 +32,7 @@ from raftcache.store.model.commands import (
     Group,
     IdempotentBatch,
     IdempotentCommand,
+    Part,
     ReverseRange,
     Txn,
 )
@@ -52,9 +53,9 @@ NAMES_MAX: Final = 100_000
 ENDED_NAMES_MAX: Final = 2_000
 """A client that has asked another node, or given up, closes its connection before the reply."""
 
-Answered: TypeAlias = tuple[Pending, str, bytes, Any]
+Answered: TypeAlias = tuple[Pending, str, bytes, object]
 """A request, its result code, its reply, and the result if this node has made it."""
-_SEQUENCES: Final = frozenset({Batch, IdempotentBatch, Group, Txn})
+_SEQUENCES: Final = (Batch, IdempotentBatch, Group, Txn)
 
 
 class _Sample:
@@ -165,8 +166,7 @@ class RequestLog:
         pending, code, _, result = answered
         request = pending.request
         whole = _unwrapped(request.command or request.query)
-        is_sequence = type(whole) in _SEQUENCES
-        count = len(_parts(whole, result)) if is_sequence else 1
+        count = len(_parts(whole, result)) if isinstance(whole, _SEQUENCES) else 1
         executed = _executed(whole, result)
         if size >= LARGE_OPERATION_BYTES * count:
             op, op_result = max(executed, key=_value_bytes, default=(whole, None))
@@ -177,12 +177,12 @@ class RequestLog:
         return SlowRequest(
             now_ms,
             now_ms - pending.deadline_ms + request.timeout_ms,
-            (is_sequence and _operation_of(type(op).__name__)) or request.op,
+            (isinstance(whole, _SEQUENCES) and _operation_of(type(op).__name__)) or request.op,
             next(starts, _key_of(op, op_result)),
             size,
             self._names.get(connection) or self._ended_names.get(connection),
             self._node,
-            request.op if is_sequence else None,
+            request.op if isinstance(whole, _SEQUENCES) else None,
             count,
             code,
         )
@@ -194,28 +194,27 @@ def _connection_of(pending: Pending) -> tuple[int, bytes]:
     return origin.socket, origin.envelope[0]
 
 
-def _unwrapped(command: Any) -> Any:
+def _unwrapped(command: object) -> object:
     if type(command) is GetMany:
         return Batch(tuple(map(Get, command.keys)))
-    while type(command) in (IdempotentCommand, Fenced):
+    while isinstance(command, (IdempotentCommand, Fenced)):
         command = command.op
     return command.range if type(command) is ReverseRange else command
 
 
-def _parts(command: Any, result: Any) -> tuple[Any, ...]:
+def _parts(command: Batch | IdempotentBatch | Group | Txn, result: object) -> tuple[Part, ...]:
     """Return the operations that were executed, and the conditions if they did not hold."""
-    if not getattr(result, "succeeded", True):
+    if isinstance(command, (Group, Txn)) and not getattr(result, "succeeded", True):
         return (*getattr(command, "otherwise", ()), *command.compares)
-    parts: tuple[Any, ...] = command.then if type(command) is Txn else command.ops
-    return parts
+    return command.then if isinstance(command, Txn) else command.ops
 
 
-def _executed(command: Any, result: Any) -> Iterator[tuple[Any, Any]]:
+def _executed(command: object, result: object) -> Iterator[tuple[object, object]]:
     """Yield each single operation of a request with its result; None: that is unknown."""
     command = _unwrapped(command)
     if type(result) is ValuesResult:
         result = BatchResult([GetResult(value=value) for value in result.values])
-    if type(command) not in _SEQUENCES:
+    if not isinstance(command, _SEQUENCES):
         yield command, result
         return
     results = chain(getattr(result, "results", ()), repeat(None))
@@ -223,7 +222,7 @@ def _executed(command: Any, result: Any) -> Iterator[tuple[Any, Any]]:
         yield from _executed(part, next(results))
 
 
-def _key_of(op: Any, result: Any) -> bytes | None:
+def _key_of(op: object, result: object) -> bytes | None:
     """Return the key that an operation has used, or the prefix of its queue; None: it has none."""
     if type(op) is ClaimJob:
         return op.prefix
@@ -232,7 +231,7 @@ def _key_of(op: Any, result: Any) -> bytes | None:
     return getattr(op, "key", None)
 
 
-def _value_bytes(executed: tuple[Any, Any]) -> int:
+def _value_bytes(executed: tuple[object, object]) -> int:
     """Return the size of the value or the elements that an operation has stored or returned."""
     op, result = executed
     if type(result) is CollectionResult and (returned := result_bytes(result.outcome)):

@@ -8,22 +8,25 @@ Both waits are durations of a monotonic clock, and are rounded down. So no key e
 wall clock of a node matters. The log has only the result.
 """
 
-from typing import Any, Final
+from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
 from raftcache.node.messages.pending import Pending
 from raftcache.store.model.commands import (
     Batch,
+    Command,
     Fenced,
     Group,
     IdempotentBatch,
     IdempotentCommand,
+    Part,
     SetDeadline,
     Txn,
 )
 
 _FIELD: Final = b"unix_ms"
+_P = TypeVar("_P", bound=Part)
 
 
 def may_have_absolute_expiry(pending: Pending) -> bool:
@@ -43,22 +46,23 @@ def with_start_of_wait(pending: Pending, now_us: int) -> Pending:
     return replace(pending, waits_since_ms=now_us // 1_000 + 1 - waited_ms)
 
 
-def command_at(now_ms: int, pending: Pending) -> Any:
+def command_at(now_ms: int, pending: Pending) -> Command:
     """Return the command of a write, with its absolute expiry times counted from ``now_ms``."""
-    since_ms = pending.waits_since_ms
+    command, since_ms = pending.request.command, pending.waits_since_ms
+    assert command is not None, "only writes are proposed"
     if since_ms is None or since_ms >= now_ms:
-        return pending.request.command
-    return _shortened(now_ms - since_ms, pending.request.command)
+        return command
+    return _shortened(now_ms - since_ms, command)
 
 
-def _shortened(wait_ms: int, command: Any) -> Any:
+def _shortened(wait_ms: int, command: _P) -> _P:
     """Subtract a wait from each time to live that stands for an absolute expiry time.
 
     The command keeps its digest, so that a retry is still recognized. The chunk of a large
     transaction is unchanged, because its times count from the begin of the transaction.
     """
 
-    def all_shortened(commands: tuple[Any, ...]) -> tuple[Any, ...]:
+    def all_shortened(commands: tuple[Part, ...]) -> tuple[Part, ...]:
         return tuple([_shortened(wait_ms, part) for part in commands])
 
     if isinstance(command, (IdempotentCommand, Fenced)):

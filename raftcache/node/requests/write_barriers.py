@@ -15,18 +15,18 @@ The protocol calls a write barrier a ``hold``.
 import dataclasses
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 
 from raftcache.limits import HOLD_MS_MAX
 from raftcache.node.context import NodeContext
-from raftcache.node.messages.pending import Pending, take_expired
+from raftcache.node.messages.pending import Pending, commands_of, take_expired
 from raftcache.node.scheduler import Task
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.raft.types import Index
 from raftcache.store.apply.database_locks import writes_to
-from raftcache.store.model.commands import CompareRange, Group, IdempotentCommand
+from raftcache.store.model.commands import CompareRange, Group, IdempotentCommand, Part
 from raftcache.store.model.records import prefix_end
 
 BARRIER_OP: Final = "redis_hold"
@@ -103,10 +103,10 @@ class WriteBarriers:
 
     def delays(self, pending: Pending) -> bool:
         """Return whether a write must wait."""
-        barrier = self.current
-        if barrier is None or self.is_commit(pending):
+        barrier, command = self.current, pending.request.command
+        if barrier is None or command is None or self.is_commit(pending):
             return False
-        return writes_to(self._node.store.keyspace, pending.request.command, barrier.prefixes)
+        return writes_to(self._node.store.keyspace, command, barrier.prefixes)
 
     def delay(self, pending: Pending) -> None:
         """Keep a write until the active barrier ends."""
@@ -123,8 +123,8 @@ class WriteBarriers:
         if barrier is None or barrier.request is None:
             return
         if barrier.last_index is None and not any(
-            writes_to(node.store.keyspace, pending.request.command, barrier.prefixes)
-            for pending in unproposed
+            writes_to(node.store.keyspace, command, barrier.prefixes)
+            for command in commands_of(unproposed)
         ):
             barrier.last_index = node.raft.state.log.last_index
         if barrier.last_index is not None and node.raft.state.commit_index >= barrier.last_index:
@@ -183,7 +183,7 @@ def as_received(pending: Pending) -> Pending:
     return received
 
 
-def _allowing_fewer_keys(command: Any, prefixes: tuple[bytes, ...]) -> Any:
+def _allowing_fewer_keys(command: Part | None, prefixes: tuple[bytes, ...]) -> Part | None:
     """Relax a commit's key counts within ``prefixes`` from "equal to" to "at most".
 
     The command keeps its digest, so that a retry is still recognized.

@@ -5,13 +5,25 @@ during an overload: a repetition that reaches the log is recognised by the state
 """
 
 from collections.abc import Hashable, Iterable, Iterator
-from typing import Any, Final
+from typing import Final
 
 from raftcache.node.messages.pending import Pending, RequestGroup
 from raftcache.raft.types import Index, Term
-from raftcache.store.model.commands import READS, Batch, IdempotentBatch, IdempotentCommand
+from raftcache.store.model.commands import (
+    READS,
+    Batch,
+    IdempotentBatch,
+    IdempotentCommand,
+    Part,
+)
 from raftcache.store.model.records import NEVER
-from raftcache.store.model.results import CollectionResult, Failure, ReplyNotKept
+from raftcache.store.model.results import (
+    BatchResult,
+    CollectionResult,
+    Failure,
+    ReplyNotKept,
+    Result,
+)
 
 REMEMBERED_WRITES_MAX = 100_000
 """How many writes the remembered batches may have. If the last batches of all clients don't fit,
@@ -21,19 +33,18 @@ _NOT_REMEMBERED: Final = frozenset({Failure, ReplyNotKept, CollectionResult})
 """Results that can differ when the batch is repeated, or can be large."""
 
 
-def idempotency_key_of(command: Any) -> Hashable | None:
+def idempotency_key_of(command: Part | None) -> Hashable | None:
     """Return a value that a write shares only with its repetitions.
 
     The state machine treats commands with the same session, number and digest as one. If ``ack`` is
     the same too, applying one of them is enough. None means that some of the writes have no
     sequence number, so every copy must be applied.
     """
-    kind = type(command)
-    if kind is IdempotentBatch:
+    if type(command) is IdempotentBatch:
         return (command.session, command.first_seq, command.ack, command.digests)
-    if kind is IdempotentCommand:
+    if type(command) is IdempotentCommand:
         return (command.session, command.seq, command.ack, command.digest)
-    if kind is not Batch:
+    if not isinstance(command, Batch):
         return None
     keys: list[Hashable] = []
     for op in command.ops:
@@ -190,13 +201,13 @@ class AppliedBatches:
     """
 
     def __init__(self) -> None:
-        self._results: dict[Hashable, tuple[Any, int]] = {}
+        self._results: dict[Hashable, tuple[Result, int]] = {}
         """By idempotency key, with the number of writes; the oldest first."""
         self._writes = 0
 
-    def add(self, command: Any, result: Any) -> None:
+    def add(self, command: Part | None, result: Result) -> None:
         """Remember the result of a command that is applied, if it is a numbered batch."""
-        if type(command) is not IdempotentBatch or type(result) is Failure:
+        if type(command) is not IdempotentBatch or not isinstance(result, BatchResult):
             return
         if _NOT_REMEMBERED & set(map(type, result.results)):
             return
@@ -209,7 +220,7 @@ class AppliedBatches:
             _, writes = self._results.pop(next(iter(self._results)))
             self._writes -= writes
 
-    def result(self, command: Any) -> Any | None:
+    def result(self, command: Part) -> Result | None:
         """Return the result of a command that was applied, or None if it is not known."""
         if type(command) is not IdempotentBatch:
             return None

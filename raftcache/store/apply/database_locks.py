@@ -7,7 +7,7 @@ simply retry the same request.
 """
 
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from raftcache.common.process.progress import with_progress
 from raftcache.operations import REDIS_PREFIXES
@@ -15,13 +15,16 @@ from raftcache.store.model.commands import (
     KEY_COMPARES,
     READS,
     Batch,
+    ClaimJob,
     CollectionReturn,
     CompareRange,
+    DeleteRange,
     Evict,
     EvictByPolicy,
     Group,
     IdempotentCommand,
     Mark,
+    Part,
     Touch,
 )
 from raftcache.store.model.records import Span, prefix_end
@@ -48,7 +51,7 @@ _REFUSING: Final[dict[type, Handler]] = dict.fromkeys(
 _HARMLESS: Final = READS | KEY_COMPARES | {CompareRange, Mark, Touch, Evict, EvictByPolicy}
 
 
-def refusal_by_lock(context: ExecutionContext, command: Any) -> Result | None:
+def refusal_by_lock(context: ExecutionContext, command: Part) -> Result | None:
     """Return the result of a command that writes to a locked database, or else None."""
     keyspace = context.keyspace
     prefixes = tuple([REDIS_PREFIXES[number] for number in keyspace.transactions.locked_databases])
@@ -58,12 +61,11 @@ def refusal_by_lock(context: ExecutionContext, command: Any) -> Result | None:
     if type(command) is not IdempotentCommand:
         return _RETRY
     if type(command.op) in _REFUSING:
-        result: Result = execute_once(replace(context, handlers=_REFUSING), command)
-        return result
+        return execute_once(replace(context, handlers=_REFUSING), command)
     return None if keyspace.sessions.is_used(command.session, command.seq) else _RETRY
 
 
-def writes_to(keyspace: Keyspace, command: Any, prefixes: tuple[bytes, ...]) -> bool:
+def writes_to(keyspace: Keyspace, command: Part, prefixes: tuple[bytes, ...]) -> bool:
     """Return whether a command of a client may change a key with one of these prefixes."""
     if type(command) in _HARMLESS:
         return False
@@ -75,15 +77,16 @@ def writes_to(keyspace: Keyspace, command: Any, prefixes: tuple[bytes, ...]) -> 
         return origin is not None and origin.key.startswith(prefixes)
     if hasattr(command, "key"):
         return any(key.startswith(prefixes) for key in named_keys(command))
-    if hasattr(command, "start"):
+    if isinstance(command, DeleteRange):
         span = Span(command.start, command.end)
-    elif hasattr(command, "prefix"):
+    elif isinstance(command, ClaimJob):
         span = Span(command.prefix, prefix_end(command.prefix))
     else:
         return False
     return span.start.startswith(prefixes) or any(prefix in span for prefix in prefixes)
 
 
-def named_keys(command: Any) -> tuple[bytes, ...]:
+def named_keys(command: Part) -> tuple[bytes, ...]:
     """Return all keys of a command that has a ``key``. A missing target is an empty key."""
-    return command.key, getattr(command, "target", b""), *getattr(command, "others", ())
+    key = getattr(command, "key", b"")
+    return key, getattr(command, "target", b""), *getattr(command, "others", ())

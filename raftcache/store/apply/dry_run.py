@@ -14,6 +14,7 @@ from raftcache.store.model.commands import (
     IdempotentBatch,
     IdempotentCommand,
     Mark,
+    Part,
     RejectedOperation,
     Txn,
 )
@@ -34,7 +35,7 @@ class Effect(NamedTuple):
     """The growth of each key that the command changes."""
 
 
-def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Any) -> Effect:
+def dry_run(keyspace: Keyspace, limits: StoreLimits, command: Part) -> Effect:
     """Return the effect of a command of a client."""
     staged = UndoableChanges(keyspace)
     context = ExecutionContext(keyspace, staged, limits, _HANDLERS, now_ms=keyspace.time_ms)

@@ -7,7 +7,7 @@
 """
 
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -80,7 +80,7 @@ def close_session(context: ExecutionContext, command: CloseSession) -> SingleRes
     return SessionResult(command.session, 0)
 
 
-def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
+def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Result:
     """Execute a mutation, or return the cached reply if it was executed before."""
     session, seq = command.session, command.seq
     sessions = context.keyspace.sessions
@@ -89,7 +89,7 @@ def execute_once(context: ExecutionContext, command: IdempotentCommand) -> Any:
         charged = _charged(context, cached)
         if type(cached) is Failure and cached == other_operation(seq):
             # The digests that 0.2.0 has stored include the fields that its leader added.
-            return sessions.look_up(session, seq, command.ack, command_digest(command.op))
+            return sessions.look_up(session, seq, command.ack, command_digest(command.op)) or cached
         return refuse_rest(context) if cached == RESULTS_FULL else charged
     if sessions.is_full_of_elements(session) and contains([command.op], _WITH_ELEMENTS):
         result: Result = refuse_rest(context)

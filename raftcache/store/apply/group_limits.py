@@ -7,16 +7,19 @@ operations exceeds a limit.
 """
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from raftcache.limits import RANGE_LIMIT_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX, RemoveRange
 from raftcache.store.model.commands import (
     READS,
     CollectionPop,
+    CollectionWrite,
     Flush,
     Group,
     Mark,
+    Part,
+    Range,
     RejectedOperation,
     SetWithOptions,
 )
@@ -44,7 +47,7 @@ def is_all_or_nothing(keyspace: Keyspace, group: Group) -> bool:
     return keyspace.command_version >= ALL_OR_NOTHING_VERSION and can_all_be_staged(group.ops)
 
 
-def can_all_be_staged(ops: Sequence[Any]) -> bool:
+def can_all_be_staged(ops: Sequence[Part]) -> bool:
     """Return whether the changes of these operations can be buffered, and discarded if needed.
 
     That is possible if they change only the records of keys, and involve no WATCH tokens, flushes
@@ -53,16 +56,17 @@ def can_all_be_staged(ops: Sequence[Any]) -> bool:
     return _TO_INSPECT.isdisjoint(map(type, ops)) or all(map(_can_be_staged, ops))
 
 
-def _can_be_staged(op: Any) -> bool:
+def _can_be_staged(op: Part) -> bool:
     if type(op) is Group:
         return can_all_be_staged(op.ops)
     return op.hold is None if type(op) is CollectionPop else type(op) not in _UNSTAGED
 
 
-def exceeded_limit(op: Any, result: SingleResult) -> str | None:
+def exceeded_limit(op: Part, result: SingleResult) -> str | None:
     """Return a message if a limit has refused an operation or truncated its result."""
     if type(result) is CollectionResult:
-        if result.outcome.more and type(op.action) is RemoveRange and op.action.limit is None:
+        action = op.action if result.outcome.more and isinstance(op, CollectionWrite) else None
+        if type(action) is RemoveRange and action.limit is None:
             return (
                 f"one operation removes at most {ELEMENTS_MAX} members of a sorted set: nothing "
                 "was changed; remove a smaller range"
@@ -71,7 +75,7 @@ def exceeded_limit(op: Any, result: SingleResult) -> str | None:
         if result.error == "too_large":
             is_read = type(op) in READS or type(op) is RejectedOperation
             return f"{result.message}; nothing was changed" if is_read else result.message
-    elif isinstance(result, RangeResult):
+    elif isinstance(result, RangeResult) and isinstance(op, Range):
         if result.more and op.limit == RANGE_LIMIT_MAX:  # The maximum limit means "all keys".
             return (
                 f"one operation lists at most {RANGE_LIMIT_MAX} keys, and 1 MiB of them: nothing "

@@ -6,14 +6,14 @@ against the state before the group.
 """
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 from raftcache.common.process.progress import with_progress
 from raftcache.store.collections.execute import execute, result_bytes
 from raftcache.store.collections.outcome import RESULT_BYTES_MAX, RefusedActionError
 from raftcache.store.collections.reads import ITEM_BYTES
 from raftcache.store.collections.values import Collection
-from raftcache.store.model.commands import CollectionRead
+from raftcache.store.model.commands import CollectionRead, Part
 from raftcache.store.model.results import Failure
 
 from .context import ExecutionContext
@@ -26,7 +26,7 @@ READS_TOO_LARGE: Final = Failure(
 )
 
 
-def read_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
+def read_too_much(context: ExecutionContext, ops: Sequence[Part]) -> bool:
     """Return whether the collection reads in ``ops`` would return too many bytes.
 
     A request that writes may return ``RESULT_BYTES_MAX`` bytes of elements. For a request that only
@@ -36,7 +36,9 @@ def read_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
         return False
     reads = []
     for op in with_progress(ops):
-        record = context.view.get(op.key) if type(op) is CollectionRead else None
+        if type(op) is not CollectionRead:
+            continue
+        record = context.view.get(op.key)
         value = None if record is None else record.value
         if isinstance(value, Collection) and op.collection_type in {None, value.type}:
             reads.append((op, value))

@@ -5,13 +5,13 @@ full size that its list has before the group starts.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 
 from raftcache.common.process.progress import with_progress
 from raftcache.store.collections.actions import Find
 from raftcache.store.collections.pages import PAGE_ITEMS_MAX
 from raftcache.store.collections.work import SEARCHES
-from raftcache.store.model.commands import CollectionRead, CollectionWrite, Group
+from raftcache.store.model.commands import CollectionRead, CollectionWrite, Group, Part
 from raftcache.store.model.results import CollectionResult, Failure, SingleResult
 
 from .context import ExecutionContext
@@ -40,7 +40,7 @@ TOO_MANY_COMPARISONS: Final = Failure(
 _MAY_SEARCH: Final = frozenset({CollectionRead, CollectionWrite, Group})
 
 
-def search_too_much(context: ExecutionContext, ops: Sequence[Any]) -> bool:
+def search_too_much(context: ExecutionContext, ops: Sequence[Part]) -> bool:
     """Return whether these operations search more than ``SEARCHED_BYTES_MAX`` of lists."""
     if _MAY_SEARCH.isdisjoint(map(type, ops)):
         return False
@@ -57,9 +57,11 @@ def compared_elements(op: CollectionRead, result: SingleResult) -> int:
     return min(result.outcome.length, PAGE_ITEMS_MAX * matches)
 
 
-def _searched_keys(ops: Sequence[Any]) -> Iterator[bytes]:
+def _searched_keys(ops: Sequence[Part]) -> Iterator[bytes]:
     for op in with_progress(ops):
         if type(op) is Group:
             yield from _searched_keys(op.ops)
-        elif type(op) in _MAY_SEARCH and type(op.action) in SEARCHES:
+        elif (type(op) is CollectionRead or type(op) is CollectionWrite) and type(
+            op.action
+        ) in SEARCHES:
             yield op.key

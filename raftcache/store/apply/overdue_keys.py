@@ -5,18 +5,17 @@ deleted such a key would hide its expiry from the subscribers of keyspace notifi
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Any
 
 from raftcache.common.process.progress import with_progress
 from raftcache.operations import REDIS_PREFIXES
-from raftcache.store.model.commands import CompareRange, TransactionChunk
+from raftcache.store.model.commands import CompareRange, Part, TransactionChunk
 from raftcache.store.model.records import EXPIRE
 from raftcache.store.state.keyspace import NOTIFICATIONS_VERSION, Keyspace
 
 from .database_locks import named_keys
 
 
-def expire_used_keys(keyspace: Keyspace, commands: Sequence[Any]) -> int:
+def expire_used_keys(keyspace: Keyspace, commands: Sequence[Part]) -> int:
     """Remove the overdue Redis keys that the commands name, and return their number."""
     now_ms = keyspace.time_ms
     if keyspace.deadlines.next_ms > now_ms or keyspace.command_version < NOTIFICATIONS_VERSION:
@@ -31,7 +30,7 @@ def expire_used_keys(keyspace: Keyspace, commands: Sequence[Any]) -> int:
     return len(overdue)
 
 
-def redis_keys_in(commands: Sequence[Any]) -> Iterator[bytes]:
+def redis_keys_in(commands: Sequence[Part]) -> Iterator[bytes]:
     """Yield the keys of Redis databases that commands or their parts name."""
     for command in with_progress(commands):
         if type(command) is CompareRange:

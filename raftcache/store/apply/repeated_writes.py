@@ -7,7 +7,7 @@ these rules are not part of any command version.
 
 from collections.abc import Sequence
 from itertools import groupby
-from typing import Any, Final
+from typing import Final
 
 from raftcache.operations import PINNED_SUFFIX
 from raftcache.store.model import commands
@@ -33,7 +33,7 @@ _ON_ONE_RECORD: Final = frozenset(
 """Common operations that depend only on the record of their ``key``, and change nothing else."""
 
 
-def split_for_staging(ops: Sequence[Any]) -> list[tuple[Sequence[Any], bool]]:
+def split_for_staging(ops: Sequence[commands.Part]) -> list[tuple[Sequence[commands.Part], bool]]:
     """Split operations into consecutive runs, and return pairs of (run, should be staged)."""
     kinds = set(map(type, ops))
     if commands.CollectionWrite not in kinds:
@@ -44,10 +44,10 @@ def split_for_staging(ops: Sequence[Any]) -> list[tuple[Sequence[Any], bool]]:
     return [(part, _should_stage(part)) for part in parts]
 
 
-def _should_stage(ops: Sequence[Any]) -> bool:
+def _should_stage(ops: Sequence[commands.Part]) -> bool:
     keys = [op.key for op in ops if type(op) is commands.CollectionWrite]
     repeats = len(keys) - len(set(keys))
     if repeats < REPEATS_MIN or len(ops) > repeats * _OPERATIONS_PER_REPEAT_MAX:
         return False
     # The job index must see a pinned key even if the key is created and removed again.
-    return not any(key.endswith(PINNED_SUFFIX) for key in {op.key for op in ops})
+    return not any(key.endswith(PINNED_SUFFIX) for key in {getattr(op, "key", b"") for op in ops})

@@ -11,11 +11,11 @@ only as a whole.
 Unless noted otherwise, these limits are part of command version 7.
 """
 
-from typing import Any, Final
+from typing import Final
 
 from raftcache.store.collections.actions import DELIVERIES, DeleteConsumer, Preview
 from raftcache.store.collections.outcome import RESULT_BYTES_MAX
-from raftcache.store.model.commands import IdempotentCommand
+from raftcache.store.model.commands import IdempotentCommand, Part
 from raftcache.store.model.results import Failure
 
 from .context import ExecutionContext
@@ -60,5 +60,5 @@ def refuse_rest(context: ExecutionContext) -> Failure:
     return RESULTS_FULL
 
 
-def _refuse(_context: ExecutionContext, _op: Any) -> Failure:
+def _refuse(_context: ExecutionContext, _op: Part) -> Failure:
     return RESULTS_FULL

@@ -4,7 +4,7 @@ The unit of work is one write of a short string. The estimate assumes the worst 
 affected member of a sorted tree is on a different page.
 """
 
-from typing import Any, Final
+from typing import Final
 
 from . import actions
 from .actions import READ_ACTIONS, CollectionType
@@ -33,7 +33,9 @@ def elements_per_chunk(kind: CollectionType) -> int:
     return max(1, (CHUNK_WORK - ACTION_WORK) * _ELEMENTS // _ELEMENT_WORK[kind])
 
 
-def action_work(kind: CollectionType | None, action: Any, found: Collection | None = None) -> int:
+def action_work(
+    kind: CollectionType | None, action: actions.Action, found: Collection | None = None
+) -> int:
     """Estimate the work of an action on the collection ``found``, in writes of short strings.
 
     If ``found`` is None, the estimate uses only the action's fields.
@@ -46,7 +48,7 @@ def action_work(kind: CollectionType | None, action: Any, found: Collection | No
     return ACTION_WORK + count * _ELEMENT_WORK[kind] // _ELEMENTS
 
 
-def removal_work(action: Any, outcome: Outcome) -> int:
+def removal_work(action: actions.Action, outcome: Outcome) -> int:
     """Return the work that a pop or a range removal has done, based on its outcome."""
     kind = outcome.collection_type
     if type(action) is actions.RemoveRange and not (kind == "zset" and outcome.length):
@@ -54,7 +56,7 @@ def removal_work(action: Any, outcome: Outcome) -> int:
     return outcome.count * _ELEMENT_WORK[kind] // _ELEMENTS if kind else 0
 
 
-def _element_count(action: Any, found: Collection | None) -> int:
+def _element_count(action: actions.Action, found: Collection | None) -> int:
     if named := getattr(action, "members", None) or getattr(action, "elements", None):
         return len(named)
     if found is None:

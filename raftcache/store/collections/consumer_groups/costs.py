@@ -1,6 +1,6 @@
 """Estimates the work and the memory of the actions on consumer groups."""
 
-from typing import Any, Final
+from typing import Final, TypeAlias
 
 from raftcache.store.collections import actions, pages
 from raftcache.store.collections.outcome import RESULT_BYTES_PER_WORK
@@ -31,8 +31,10 @@ _SMALL_DELIVERY: Final = 4
 """This many pending entries need only a small multiple of the size of their request."""
 _STORING_PENDING: Final = actions.DELIVERIES | {actions.RestorePending}
 
+_OnPending: TypeAlias = actions.Deliver | actions.Claim | actions.AutoClaim | actions.DeleteConsumer
 
-def pending_work(action: Any, count: int) -> int:
+
+def pending_work(action: _OnPending, count: int) -> int:
     """Return the work of changing pending entries, or refuse an action with too much work."""
     name_bytes = 2 * (len(action.group) + _consumer_bytes(action))
     work = count * (_PENDING_WORK + name_bytes // RESULT_BYTES_PER_WORK)
@@ -40,21 +42,23 @@ def pending_work(action: Any, count: int) -> int:
     return work
 
 
-def stores_many_pending(action: Any) -> bool:
+def stores_many_pending(action: actions.Action) -> bool:
     """Return whether the pending entries that an action stores may be far larger than it is."""
     if type(action) is actions.Deliver:
         return action.limit is None or action.limit > _SMALL_DELIVERY
     return type(action) in _STORING_PENDING
 
 
-def entries_offered(action: Any) -> int:
+def entries_offered(action: actions.Action) -> int:
     """Return how many more entries a delivery may find after an action."""
-    if type(action) in {actions.CreateGroup, actions.SetGroupId} and action.last_id is not None:
+    if isinstance(action, (actions.CreateGroup, actions.SetGroupId)) and action.last_id is not None:
         return actions.ELEMENTS_MAX
     return int(type(action) is actions.AddEntry)
 
 
-def pending_added(action: Any, before: Collection | None = None, offered: int = 0) -> int:
+def pending_added(
+    action: actions.Action, before: Collection | None = None, offered: int = 0
+) -> int:
     """Return how many more pending entries an ``AutoClaim`` may find after an action."""
     if type(action) is actions.RestorePending:
         return len(action.elements)
@@ -63,7 +67,7 @@ def pending_added(action: Any, before: Collection | None = None, offered: int = 
     return 0
 
 
-def growth(action: Any, before: Collection | None, offered: int = 0) -> int:
+def growth(action: actions.Action, before: Collection | None, offered: int = 0) -> int:
     """Estimate how many bytes of memory an action adds to the stream ``before``.
 
     ``offered`` is the sum of :func:`entries_offered` for the actions that are applied before it.
@@ -80,25 +84,25 @@ def growth(action: Any, before: Collection | None, offered: int = 0) -> int:
         count = 1 + _pending_max(action, before, offered)
         count += len(getattr(action, "others", ()))
         consumer_bytes = _consumer_bytes(action)
-    name_bytes = len(action.group) + consumer_bytes
+    name_bytes = len(getattr(action, "group", b"")) + consumer_bytes
     payload = count * (_RECORD_BYTES + 2 * name_bytes)
     new_pages = _CHANGED_PAGES + 3 * payload // pages.PAGE_BYTES_MAX
     new_pages += 8 * count // pages.PAGE_ITEMS_MAX
     return COLLECTION_BYTES + payload + new_pages * (pages.PAGE_BYTES + _RECORD_BYTES + name_bytes)
 
 
-def _consumer_bytes(action: Any) -> int:
+def _consumer_bytes(action: actions.Action) -> int:
     """Return the length of the longest name of a consumer in an action."""
     return max(map(len, (getattr(action, "consumer", b""), *getattr(action, "others", ()))))
 
 
-def _pending_max(action: Any, stream: Collection | None, offered: int) -> int:
+def _pending_max(action: actions.Action, stream: Collection | None, offered: int) -> int:
     """Return how many pending entries an action may add, or give to another consumer."""
-    if type(action) not in {actions.Deliver, actions.AutoClaim}:
+    if not isinstance(action, (actions.Deliver, actions.AutoClaim)):
         return len(getattr(action, "members", ()))
     if type(action) is actions.Deliver and (action.no_ack or action.after):
         return 0
-    limit: int = actions.ELEMENTS_MAX if action.limit is None else action.limit
+    limit = actions.ELEMENTS_MAX if action.limit is None else action.limit
     available = 0
     if limit > _FEW_ENTRIES and stream is not None and has_group(stream, action.group):
         group = group_of(stream, action.group)
