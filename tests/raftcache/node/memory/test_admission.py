@@ -1,0 +1,142 @@
+"""The decision about a write, for each reason and on both sides of each limit."""
+
+from types import SimpleNamespace
+from typing import get_args
+
+import pytest
+
+from raftcache.common.formats.job_keys import DATA, JOBS, encode_state, job_key
+from raftcache.node.memory.admission import (
+    ENTRY_REWRITTEN_BYTES_MAX,
+    Admit,
+    Refuse,
+    Wait,
+    Write,
+    decide,
+    fits_easily,
+)
+from raftcache.node.memory.evictor import Evictor
+from raftcache.node.memory.key_usage import KeyUsage
+from raftcache.node.memory.ledger import Ledger, reserve_bytes
+from raftcache.settings import LimitSettings
+from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
+from raftcache.store.collections.actions import Deliver
+from raftcache.store.machine import StateMachine
+from raftcache.store.model import commands as c
+from tests.raftcache.store.elements import Store
+
+CACHE_BYTES = 80_000
+HALF_RESERVE = reserve_bytes(CACHE_BYTES) // 2
+QUEUE = b"queue/mail/"
+
+SET = c.Set(b"new", bytes(50))
+LOCK = c.SetWithOptions(b"lock", b"", None, False, 1)
+RETRY = c.Set(job_key(QUEUE, JOBS, 1), encode_state(0, 0))
+DELIVERY = c.CollectionWrite(b"stream", "stream", Deliver(b"group", b"consumer", 1), False)
+SWAP = c.Txn((), (c.Delete(b"old"), SET), ())
+"""It is sure to free as much as it adds."""
+GROUP_SWAP = c.Group((), SWAP.then)
+"""Only a dry run shows what it frees."""
+
+
+def full_ledger():
+    store = Store()
+    for key in (b"old", job_key(QUEUE, DATA, 1)):
+        store(op="set", key=key, value=SET.value)
+    limits = LimitSettings(cache_bytes=CACHE_BYTES, eviction="volatile-lru")
+    node = SimpleNamespace(store=store.machine, limits=limits, server_id="n", now_ms=0)
+    return Ledger(node, Evictor(node, KeyUsage(node)))
+
+
+N = SET.growth(Store().machine)
+"""The growth of every write in the table."""
+BEHIND = Wait("earlier_writes")
+FULL = Refuse("cache", N)
+FITS = Admit("fits", N)
+IN_JOBS = {"job_growth": N, "free": N}
+ALMOST = ENTRY_REWRITTEN_BYTES_MAX - 1
+
+TABLE = [
+    (SET, {"free": N}, FITS),
+    (SET, {"free": N - 1}, FULL),
+    (SET, {"free": -1, "growth": 0}, Admit("fits", 0)),
+    (SET, {"free": 1, "evictable": N - 1}, Admit("evicts", N, evict_bytes=N - 1)),
+    (SET, {"evictable": N - 1}, FULL),
+    (SET, {"free": -5, "evictable": 9 * N}, Admit("evicts", N, evict_bytes=N + 5)),
+    (SET, {"free": -5, "evictable": N}, Admit("evicts", N, evict_bytes=N)),
+    (SET, {"added": N}, BEHIND),
+    (SET, {"added": N - 1}, FULL),
+    (SET, {"free": N, "reused": {SET.key}}, BEHIND),
+    (SET, {"free": N, "reused": {b"other"}}, FITS),
+    (SET, {"free": N, "_last_inherited": 99}, Wait("earlier_term")),
+    (SET, {"chosen": {SET.key: N}}, Wait("evicted_key")),
+    (SET, {"has_flushed_keys": True, "evictable": N}, Wait("flush")),
+    (SET, {"has_flushed_keys": True, "free": N}, FITS),
+    # Copies and appends
+    (SET, {"free": N, "rewritten": REWRITTEN_BYTES_MAX}, FITS),
+    (SET, {"rewritten": REWRITTEN_BYTES_MAX + 1}, Refuse("rewrites", REWRITTEN_BYTES_MAX + 1)),
+    (SET, {"free": N, "rewritten": 1, "entry_rewritten": ALMOST}, FITS),
+    (SET, {"free": N, "rewritten": 2, "entry_rewritten": ALMOST}, Wait("full_entry")),
+    # Exemptions
+    (c.Expire(b"old", 1), {}, Admit("deadlines", N)),
+    (c.Expire(b"old", 1), {"more_growth": 1}, FULL),
+    (RETRY, {}, Admit("retried_job", N)),
+    (LOCK, {"lock_room": N}, Admit("lock", N)),
+    (LOCK, {"lock_room": N - 1}, FULL),
+    (LOCK, {"lock_room": N, "evictable": N}, Admit("evicts", N, evict_bytes=N)),
+    (SET, {"lock_room": CACHE_BYTES}, FULL),
+    (DELIVERY, {"lock_room": HALF_RESERVE + N}, Admit("delivery", N)),
+    (DELIVERY, {"lock_room": HALF_RESERVE + N - 1, "kind": "merged"}, FULL),
+    (SET, {"worker_room": N}, Admit("worker", N)),
+    (SET, {"worker_room": N - 1}, FULL),
+    # Memory that the write frees itself
+    (SWAP, {"has_writes": True}, Admit("fits", 0, {b"old"})),
+    (SWAP, {"kind": "merged"}, FULL),
+    (GROUP_SWAP, {}, Admit("fits", 0, {b"old"})),
+    (GROUP_SWAP, {"has_writes": True}, BEHIND),
+    (c.Group((), (SET,)), {"has_writes": True}, FULL),
+    # The limit of the job databases
+    (SET, IN_JOBS | {"job_room": N}, FITS),
+    (SET, IN_JOBS | {"job_room": N, "free": 0}, FULL),
+    (SET, IN_JOBS | {"job_room": N, "added_to_jobs": 1}, BEHIND),
+    (SET, IN_JOBS | {"job_room": N - 1}, Refuse("job_share", N)),
+    (SET, IN_JOBS | {"has_flushed_keys": True}, Wait("flush")),
+    (LOCK, IN_JOBS, FITS),
+    (SWAP, IN_JOBS, FITS),
+    (SWAP, IN_JOBS | {"has_writes": True}, BEHIND),
+    (SWAP, IN_JOBS | {"kind": "merged"}, Refuse("job_share", N)),
+]
+
+
+def state_of(write, ledger):
+    return repr((write, ledger.entry, ledger.free, ledger.reused, ledger.evictor.chosen))
+
+
+@pytest.mark.parametrize(("command", "facts", "decision"), TABLE)
+def test_a_decision_follows_from_the_facts_and_changes_nothing(
+    monkeypatch, command, facts, decision
+):
+    write, ledger, facts = Write(command, None, growth=N), full_ledger(), dict(facts)
+    ledger.entry.rewritten = facts.pop("entry_rewritten", 0)
+    owners = (write, ledger, ledger.entry, ledger.evictor, StateMachine)
+    for name, value in facts.items():
+        monkeypatch.setattr(next(owner for owner in owners if hasattr(owner, name)), name, value)
+    before = state_of(write, ledger), ledger.node.store.digest()
+
+    assert decide(write, ledger) == decision
+    assert (state_of(write, ledger), ledger.node.store.digest()) == before
+
+
+@pytest.mark.parametrize("kind", [Admit, Wait, Refuse])
+def test_the_table_has_every_reason(kind):
+    reasons = {decision.reason for *_, decision in TABLE if type(decision) is kind}
+    assert reasons == set(get_args(kind.__annotations__["reason"]))
+
+
+def test_writes_fit_easily_within_half_of_the_cache_and_the_share_of_jobs():
+    ledger = full_ledger()
+    ledger.free, share = CACHE_BYTES // 2 + N, ledger.job_share.free_bytes
+
+    assert fits_easily(N, share, ledger)
+    assert not fits_easily(N + 1, 0, ledger)
+    assert not fits_easily(N, share + 1, ledger)
