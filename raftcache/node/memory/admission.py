@@ -130,8 +130,10 @@ def _check_job_share(write: Write, ledger: Ledger) -> Wait | Refuse | None:
         return Wait("earlier_writes")
     if store.has_flushed_keys:
         return Wait("flush")
-    if _may_reuse_memory(write, ledger) and ledger.job_share.net_growth(command) <= max(0, room):
-        return Wait("earlier_writes") if ledger.has_unapplied_writes else None
+    if _may_reuse_memory(write, ledger):
+        changes = ledger.dry_runs.effect_of(command, store).changes
+        if ledger.job_share.total_of(changes) <= max(0, room):
+            return Wait("earlier_writes") if ledger.has_unapplied_writes else None
     return Refuse("job_share", write.job_growth)
 
 

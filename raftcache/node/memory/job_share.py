@@ -6,7 +6,6 @@ from raftcache.node.context import NodeContext
 from raftcache.operations import JobWrite
 from raftcache.store.model.commands import RESERVING, Part
 
-from .dry_runs import DryRuns
 from .exemptions import storing_parts
 from .explanation import explain_job_share
 from .job_reserve import RESERVE_PERCENT, JobReserve
@@ -18,8 +17,7 @@ KEPT_FREE_PERCENT: Final = 10
 class JobShare:
     """Tracks the memory usage and the memory limit of a node's job databases."""
 
-    def __init__(self, node: NodeContext, dry_runs: DryRuns) -> None:
-        self._dry_runs = dry_runs
+    def __init__(self, node: NodeContext) -> None:
         self._node = node
         self.reserve = JobReserve(node, b"share")
 
@@ -82,10 +80,6 @@ class JobShare:
                 if not source.startswith(prefixes):  # It comes from another database.
                     total += store.size_of(source)
         return total + more_growth if writes_jobs else 0
-
-    def net_growth(self, command: Part) -> int:
-        """Return what a write would add to the job databases if it were applied next."""
-        return self.total_of(self._dry_runs.effect_of(command, self._node.store).changes)
 
     def total_of(self, sizes: dict[bytes, int]) -> int:
         """Return the sum of the sizes that belong to keys of job databases."""

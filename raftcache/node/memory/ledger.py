@@ -65,7 +65,7 @@ class Ledger:
         self.node = node
         self.evictor = evictor
         self.dry_runs = DryRuns()
-        self.job_share = JobShare(node, self.dry_runs)
+        self.job_share = JobShare(node)
         self.entry = EntryEffect(Assumptions(node.store, evictor.chosen))
         """The entry that is being built."""
         self.unapplied: deque[tuple[Index, EntryEffect]] = deque()

@@ -9,8 +9,9 @@ A delivery to a consumer group stores a pending entry for each stream entry that
 """
 
 import re
-from collections import Counter
-from collections.abc import Iterator
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -45,6 +46,7 @@ SUM_WEIGHT: Final = 8
 _SUM_BYTES: Final = 100
 """After a longer sum, later requests must expect a long number under its key."""
 _SETS: Final = (Set, SetExpiring, SetWithOptions, SetKeepingTtl)
+_TOTALS: Final[Callable[[], dict[bytes, int]]] = partial(defaultdict, int)
 _SHORT_NUMBER: Final = re.compile(rb"[-+]?\d{0,20}(\.\d{0,40})?")
 
 
@@ -55,32 +57,22 @@ class Lengths(msgspec.Struct):
     """Commands without copies and appends. They are examined only if a later command has some."""
     written: dict[bytes, int] = {}
     """The longest value that each key gets."""
-    appended: dict[bytes, int] = {}
+    appended: dict[bytes, int] = msgspec.field(default_factory=_TOTALS)
     unknown: set[bytes] = set()
     """The keys whose new value or fields may stand for a long number, as ``1e4900`` does."""
-    grown: dict[bytes, int] = {}
+    grown: dict[bytes, int] = msgspec.field(default_factory=_TOTALS)
     """The most that is added to the collection of each key."""
     newly_grown: set[bytes] = set()
     """The keys that have grown since :class:`Rewrites` last added up the sources of moves."""
     moves: list[CollectionMove] = []
-    offered: dict[bytes, int] = {}
+    offered: dict[bytes, int] = msgspec.field(default_factory=_TOTALS)
     """How many more entries a delivery from each stream may find."""
-    pending: dict[bytes, int] = {}
+    pending: dict[bytes, int] = msgspec.field(default_factory=_TOTALS)
     """How many more pending entries each stream may have."""
-
-    def offer(self, key: bytes, count: int) -> None:
-        """Record that a delivery from a stream may find this many more entries."""
-        if count:
-            self.offered[key] = self.offered.get(key, 0) + count
-
-    def add_pending(self, key: bytes, count: int) -> None:
-        """Record that a stream may have this many more pending entries."""
-        if count:
-            self.pending[key] = self.pending.get(key, 0) + count
 
     def grow(self, key: bytes, size: int) -> None:
         """Record that the collection of a key may grow by this much."""
-        self.grown[key] = self.grown.get(key, 0) + size
+        self.grown[key] += size
         self.newly_grown.add(key)
 
     def write(self, key: bytes, length: int) -> None:
@@ -99,8 +91,8 @@ class Lengths(msgspec.Struct):
             self.moves.append(op)
         elif type(op) is CollectionWrite:
             self.grow(op.key, growth(op.collection_type, op.action))
-            self.offer(op.key, costs.entries_offered(op.action))
-            self.add_pending(op.key, costs.pending_added(op.action))
+            self.offered[op.key] += costs.entries_offered(op.action)
+            self.pending[op.key] += costs.pending_added(op.action)
             values = op.action.values if type(op.action) is Put else []
             if any(sum_bytes_max(value) > _SUM_BYTES for value in with_progress(values)):
                 self.unknown.add(op.key)
@@ -119,13 +111,13 @@ class Lengths(msgspec.Struct):
         for key, length in later.written.items():
             self.write(key, length)
         for key, length in later.appended.items():
-            self.appended[key] = self.appended.get(key, 0) + length
+            self.appended[key] += length
         for key, size in later.grown.items():
             self.grow(key, size)
         for key, count in later.offered.items():
-            self.offer(key, count)
+            self.offered[key] += count
         for key, count in later.pending.items():
-            self.add_pending(key, count)
+            self.pending[key] += count
         self.moves += later.moves
         self.unknown |= later.unknown
 
@@ -157,7 +149,7 @@ class Rewrites:
             elif type(op) is Copy:
                 self._copy(op)
                 self.lengths.unknown.add(op.target)
-                self.lengths.offer(op.target, ELEMENTS_MAX)
+                self.lengths.offered[op.target] += ELEMENTS_MAX
             elif type(op) is CollectionWrite and op.adds_floats():
                 self._sum_in_hash(op)
             elif type(op) is CollectionWrite and costs.stores_many_pending(op.action):
@@ -195,13 +187,12 @@ class Rewrites:
         if offered:
             self.more_growth += size - costs.growth(op.action, stream)
         self.lengths.grow(op.key, size)
-        self.lengths.add_pending(op.key, costs.pending_added(op.action, stream, offered))
+        self.lengths.pending[op.key] += costs.pending_added(op.action, stream, offered)
 
     def _append(self, op: Append) -> None:
         if op.offset is None:
             self.size_bytes += self._length(op.key)
-            appended = self.lengths.appended
-            appended[op.key] = appended.get(op.key, 0) + len(op.value)
+            self.lengths.appended[op.key] += len(op.value)
         elif op.value and (end := op.offset + len(op.value)) <= op.size_max:
             self.size_bytes += max(self._length(op.key), op.offset)
             self.lengths.write(op.key, end)

@@ -166,7 +166,8 @@ class RequestLog:
         pending, code, _, result = answered
         request = pending.request
         whole = _unwrapped(request.command or request.query)
-        count = len(_parts(whole, result)) if isinstance(whole, _SEQUENCES) else 1
+        sequence = whole if isinstance(whole, _SEQUENCES) else None
+        count = len(_parts(sequence, result)) if sequence else 1
         executed = _executed(whole, result)
         if size >= LARGE_OPERATION_BYTES * count:
             op, op_result = max(executed, key=_value_bytes, default=(whole, None))
@@ -177,12 +178,12 @@ class RequestLog:
         return SlowRequest(
             now_ms,
             now_ms - pending.deadline_ms + request.timeout_ms,
-            (isinstance(whole, _SEQUENCES) and _operation_of(type(op).__name__)) or request.op,
+            (sequence and _operation_of(type(op).__name__)) or request.op,
             next(starts, _key_of(op, op_result)),
             size,
             self._names.get(connection) or self._ended_names.get(connection),
             self._node,
-            request.op if isinstance(whole, _SEQUENCES) else None,
+            request.op if sequence else None,
             count,
             code,
         )

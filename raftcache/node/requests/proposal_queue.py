@@ -2,8 +2,6 @@
 
 from collections.abc import Callable
 
-from raftcache.common.versions.upgrades import UPGRADE_PATH
-from raftcache.limits import SHORT_KEY_BYTES_MAX
 from raftcache.node.context import NodeContext
 from raftcache.node.memory.exemptions import needs_disk_space
 from raftcache.node.memory.quota import PRIORITY_COMMANDS
@@ -96,16 +94,8 @@ class ProposalQueue:
 
     def _refuse_too_new(self, pending: Pending, command: Command) -> None:
         """Refuse a write that needs a newer version of commands than the log has."""
-        if self.knows_all_commits and (members := self._entries.members_without(command)):
-            long_key = f"a key of more than {SHORT_KEY_BYTES_MAX} bytes"
-            what = long_key if self._entries.is_key_too_long(command) else "this operation"
-            advice = f"; {UPGRADE_PATH}" if self._entries.has_unsupported_member() else ""
-            self._replies.refuse(
-                pending,
-                "unsupported",
-                f"{what} needs support on every node, and that is not confirmed for "
-                f"{', '.join(members)}: start or upgrade these nodes{advice}",
-            )
+        if self.knows_all_commits and (why := self._entries.versions.why_unsupported(command)):
+            self._replies.refuse(pending, "unsupported", why)
         else:
             self._replies.refuse_overloaded(pending, "has not enabled this operation yet")
 
@@ -152,7 +142,7 @@ class ProposalQueue:
         size = self.queued_bytes
         room = self._room_for(size)
         if size > room:
-            self.queued.sort(key=_may_wait)
+            self.queued.sort(key=lambda write: type(write.request.command) not in PRIORITY_COMMANDS)
             count = size = 0
             while size < room:
                 size += len(self.queued[count].frame)
@@ -202,7 +192,3 @@ class ProposalQueue:
     def _set_queue(self, writes: list[Pending]) -> None:
         self.queued = writes
         self.queued_bytes = sum([len(pending.frame) for pending in writes])
-
-
-def _may_wait(pending: Pending) -> bool:
-    return type(pending.request.command) not in PRIORITY_COMMANDS
