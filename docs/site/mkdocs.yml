@@ -2,9 +2,10 @@
 site_name: Raft Cache
 site_description: A strongly consistent, replicated, in-memory key-value cache
 docs_dir: ..
-site_dir: ../../build/site
+site_dir: ../../.site
 exclude_docs: |
-  /site/
+  /site/*.py
+  /site/*.yml
   __pycache__/
 # The navigation comes from the lists in docs/README.md.
 hooks: [hooks.py]
@@ -27,6 +28,8 @@ theme:
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
+
+extra_css: [site/tables.css]
 
 markdown_extensions:
   - pymdownx.highlight
