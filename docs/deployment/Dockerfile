@@ -15,6 +15,7 @@ RUN pip install --no-cache-dir --constraint /source/constraints.txt "/source[clu
 RUN useradd --uid 10001 --user-group --no-create-home raftcache \
     && install --directory --owner=raftcache --group=raftcache --mode=0700 /data /keys
 USER 10001:10001
+# There is no WORKDIR, because it would change the relative paths of existing nodes: `--data data`.
 
 ENV RAFTCACHE_NODE_DATA=/data/node
 ENV RAFTCACHE_NODE_HTTP=127.0.0.1:7490

@@ -2,7 +2,7 @@
 
 import argparse
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import groupby
 from pathlib import Path
@@ -25,11 +25,13 @@ from ...verification.bench.suite import (
     SUITE,
     SUITE_TIMES,
     Site,
+    is_running,
     site,
     small_cache_site,
 )
 from ..command import CommandCall, argument, command, number
 from ..console import Console
+from ..temporary_warning import warn_of_open_temporary_cluster
 
 IN_FLIGHT_MAX = 100_000
 PROCESSES_MAX = 256
@@ -108,6 +110,7 @@ def run_bench(call: CommandCall) -> None:
         times = PROFILE_TIMES
     if options.seconds:
         times = Times(warm_up=0.5, cluster=options.seconds, floor=options.seconds / 2)
+    _warn_if_temporary(call, loads)
     progress = _Progress(console, len(loads))
     rows: list[Row] = []
     shares: Mapping[str, float] = {}
@@ -158,6 +161,11 @@ def _site(call: CommandCall) -> Iterator[Site]:
                 f"no cluster is running here: a temporary cluster is measured{others}"
             )
         yield where
+
+
+def _warn_if_temporary(call: CommandCall, loads: Sequence[Load]) -> None:
+    if any(load.mix in CACHES for load in loads) or not is_running(call.paths_if_any):
+        warn_of_open_temporary_cluster(call)
 
 
 def _title(where: Site, load: Load) -> str:

@@ -14,6 +14,7 @@ from ...verification.chaos.reporting.results import Results, runs_beside
 from ...verification.chaos.runner import run_scenario
 from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
 from ..command import CommandCall, argument, command, number, switch
+from ..temporary_warning import warn_of_open_temporary_cluster
 
 _REPEATS_MAX = 1_000
 
@@ -75,6 +76,7 @@ def run_chaos(call: CommandCall) -> int:
         seed = secrets.randbelow(1_000_000)
     if options.dry_run:
         return _dry_run(call, scenario, seed)
+    warn_of_open_temporary_cluster(call)
     return _perform(call, file, scenario, seed)
 
 

@@ -15,6 +15,7 @@ from ...verification.demo import demo
 from ...verification.report.report import write_report
 from ..command import CommandCall, argument, command, exclusive, switch
 from ..console import Console
+from ..temporary_warning import warn_of_open_temporary_cluster
 
 if TYPE_CHECKING:
     from ...verification.demo.lessons.catalogue import Lesson, Rule
@@ -57,6 +58,7 @@ def run_demo(call: CommandCall) -> int:
             raise UsageError(f"`demo --list` takes no '{options.lesson[:40]}'")
         return _list(call.console)
     if options.lesson is None and options.broken is None:
+        warn_of_open_temporary_cluster(call)
         return _failover(call)
     return _lesson(call, *_choose(options.lesson, options.broken))
 

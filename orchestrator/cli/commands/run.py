@@ -74,6 +74,7 @@ def run_run(call: CommandCall) -> int:
         bin/cluster run -- sh -c 'echo $RAFTCACHE_ENDPOINTS'
     """
     from ...hosting.temporary import NODES, TemporaryCluster
+    from ..temporary_warning import warn_of_open_temporary_cluster
 
     console = call.console
     command: list[str] = call.options.command
@@ -83,6 +84,7 @@ def run_run(call: CommandCall) -> int:
     scenario = _scenario(call)
     size = scenario.nodes if scenario else call.options.nodes or NODES
     shape = scenario.shape if scenario else ""
+    warn_of_open_temporary_cluster(call)
     began = time.monotonic()
     chaos: dict[str, Any] = {"report": None}
     with (

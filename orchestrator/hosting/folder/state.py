@@ -22,7 +22,7 @@ from ...admin.cluster import ClusterInfo, MembershipChange, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
 from ..config.spec import GATEWAY, PORT_BAND, Spec
-from ..processes.runs import belongs_to
+from ..processes.runs import belongs_to, run_in
 from .paths import Paths, access_denied
 
 FORMAT = 1
@@ -30,6 +30,11 @@ LOCK_SECONDS_MAX = 30.0
 BLOCK_BYTES = 4096
 GROWTH_BYTES = 512
 """Reserve of the state file, by which its content may grow on a full disk."""
+UNREACHABLE_DATA_HINT = (
+    "its nodes do not answer; with `authentication`, your credential was in that folder\n"
+    f"{PROGRAM} down && {PROGRAM} up   discards their data, and creates an empty cluster"
+)
+"""For a running cluster whose folder was deleted, and whose state can't be rebuilt."""
 
 
 class ClusterState(ClusterInfo, kw_only=True):
@@ -203,6 +208,10 @@ def load_existing(paths: Paths) -> ClusterState:
         NoCluster: there is no cluster in this folder.
     """
     state = load(paths)
+    if state is None and (run := run_in(paths.run)) is not None and run.deleted:
+        raise NoCluster(
+            f"the cluster still runs, but {paths.state} was deleted", hint=UNREACHABLE_DATA_HINT
+        )
     if state is None or not state.bootstrapped:
         raise NoCluster("there is no cluster here yet", hint=f"{PROGRAM} up   creates a cluster")
     return state

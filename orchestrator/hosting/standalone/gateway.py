@@ -15,11 +15,13 @@ from raftcache.gateway.http.listener import split_address
 from raftcache.gateway.settings import SETTINGS_FORMAT, Address, NodeRoutes, Settings, Tls
 
 from ...admin.addresses import parse_endpoints
+from ...display import shell_word
 from ...errors import BadConfiguration, UsageError
 from ..config.spec import Spec
 from ..config.syntax import parse_names
 from ..config.table import SETTINGS
 from ..config.yaml_tree import Mark, Scalar
+from ..folder.paths import Paths
 from .variables import setting_variables
 
 VARIABLES: Final = "RAFTCACHE_GATEWAY_"
@@ -106,6 +108,8 @@ def read_gateway_settings(
     elif advertised is not None:
         raise BadConfiguration("--redis is missing: --redis-advertise needs it")
     key = str(Path(values["key"]).absolute()) if values["key"] else ""
+    if key and not values["tokens"]:
+        _refuse_credential_of_shared_host(Path(key))
     files = Tls(values["tls-certificate"], values["tls-key"])
     return Settings(
         format=SETTINGS_FORMAT,
@@ -152,6 +156,17 @@ def _require_protection(host: str, values: Mapping[str, str]) -> None:
         raise BadConfiguration(
             f"{', '.join(missing)} {'is' if len(missing) == 1 else 'are'} missing: {why}",
             hint="raftcache gateway --help",
+        )
+
+
+def _refuse_credential_of_shared_host(key: Path) -> None:
+    """Keep a gateway without tokens from opening a cluster that has ``authentication``."""
+    paths = Paths(key.parent.parent, None)
+    if key.parent == paths.credentials and paths.cluster_json.exists():
+        raise BadConfiguration(
+            "--tokens is missing: the cluster has `authentication`, but this gateway would serve "
+            "all users of the host",
+            hint=f"--tokens {shell_word(paths.tokens)}   uses the tokens of the cluster",
         )
 
 

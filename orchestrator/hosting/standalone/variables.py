@@ -13,6 +13,7 @@ from typing import Final
 from raftcache.common.process.environment import read_variable
 
 from ...errors import BadConfiguration
+from ..config.spec import PASSWORD_VARIABLE
 
 _OF_LINKS: Final = re.compile(
     r"""[^=]*_(
@@ -31,11 +32,16 @@ _SIMILARITY_MIN: Final = 0.8
 def setting_variables(
     environment: Mapping[str, str], prefix: str, known: Collection[str], warn: Callable[[str], None]
 ) -> dict[str, str]:
-    """Return the ``known`` variables, and warn of unknown variables with the prefix.
+    """Return the ``known`` variables, and warn of the password and unknown prefixed variables.
 
     Raises:
         BadConfiguration: a variable is misspelled, or it is unclear which path it names.
     """
+    if read_variable(PASSWORD_VARIABLE, environment):
+        warn(
+            f"warning: {PASSWORD_VARIABLE} is ignored, and protects nothing here; "
+            "`up --foreground --plaintext` runs a whole cluster with that password"
+        )
     found = {
         name: value
         for name in environment

@@ -31,6 +31,12 @@ def require_password(paths: Paths, spec: Spec, *, is_running: bool) -> None:
         BadConfiguration: it is missing or not allowed.
     """
     if spec.plaintext and not _read_password() and not (is_running and paths.password.exists()):
+        require_password_variable()
+
+
+def require_password_variable() -> None:
+    """Raise BadConfiguration unless the environment has a password that is allowed."""
+    if not _read_password():
         raise BadConfiguration(
             f"gateway.plaintext needs a password, but {PASSWORD_VARIABLE} is not set", hint=_HINT
         )

@@ -55,7 +55,7 @@ def site(paths: Paths | None) -> Iterator[Site]:
     Raises:
         NoQuorum: the cluster has no leader.
     """
-    if paths is not None and load_state(paths) is not None and Supervisor(paths).is_running():
+    if paths is not None and is_running(paths):
         found = _describe_site(Cluster(paths), own=False)
         try:
             yield found
@@ -64,6 +64,11 @@ def site(paths: Paths | None) -> Iterator[Site]:
         return
     with _temporary_site("") as temporary:
         yield temporary
+
+
+def is_running(paths: Paths | None) -> bool:
+    """Return whether a cluster runs at ``paths``."""
+    return paths is not None and load_state(paths) is not None and Supervisor(paths).is_running()
 
 
 def small_cache_site(value_bytes: int) -> AbstractContextManager[Site]:

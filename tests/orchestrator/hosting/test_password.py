@@ -9,7 +9,7 @@ from orchestrator.hosting.supervision.password import store_password
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.access.token_file import TokenFile
 from raftcache.gateway.settings import Settings, SettingsError
-from tests.support.shell import Shell
+from tests.support.shell import Shell, run_here
 
 VARIABLE = "RAFTCACHE_PASSWORD"
 PLAINTEXT = "base_port: auto\ngateway: {redis: auto, plaintext: true}\n"
@@ -52,3 +52,12 @@ def test_neither_the_password_nor_the_flag_is_silently_ignored(tmp_path, monkeyp
 def test_the_gateway_itself_requires_both(half):
     with pytest.raises(SettingsError, match="needs"):
         Settings(format=1, cluster="c", host="192.0.2.1", port=1, nodes=[], **half).check()
+
+
+@pytest.mark.parametrize("password", ["", "short"])
+def test_a_refused_password_leaves_no_file_that_opens_the_ports(password, tmp_path, monkeypatch):
+    monkeypatch.setenv(VARIABLE, password)
+    monkeypatch.chdir(tmp_path)
+
+    assert run_here("up", "--plaintext")[0] == 78
+    assert list(tmp_path.iterdir()) == []

@@ -4,6 +4,7 @@ import asyncio
 import http.client
 import os
 import re
+import shutil
 import sys
 import tempfile
 from contextlib import closing, suppress
@@ -17,7 +18,9 @@ from zmq.utils.monitor import recv_monitor_message
 
 from orchestrator.cli.commands.top.terminal import Monitor
 from orchestrator.cli.registry import LISTED
+from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from raftcache.client import AsyncClient, Client, NoLocalCluster
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.users import as_another_user, is_root
@@ -153,6 +156,30 @@ def test_clients_and_printed_addresses_work_for_the_owner(owner, monkeypatch):
         monkeypatch.setenv(name, value)
     with Client.local() as client:
         assert client.get("shared") == b"v"
+
+
+def test_a_second_gateway_needs_tokens_too(owner):
+    environment = owner.document("env")["environment"]
+
+    with pytest.raises(BadConfiguration, match="--tokens is missing") as caught:
+        read_gateway_settings({}, environment)
+
+    tokens = caught.value.hint.split()[1]
+    assert (owner.folder / ".cluster/http-tokens").samefile(tokens)
+    assert read_gateway_settings({"tokens": tokens}, environment).tokens_file == tokens
+
+
+def test_a_deleted_folder_gets_advice_that_needs_no_credential(tmp_path):
+    with cluster_in(tmp_path, SMALL_LOG + "base_port: auto\n" + SETTING, "--nodes", "1") as shell:
+        shutil.rmtree(tmp_path / ".cluster")
+
+        for verb in ("status", "up"):
+            _, _, err = shell(verb)
+            assert "was deleted" in err
+            assert "down && bin/cluster up" in err
+            assert "snapshot save" not in err
+        shell.document("down")
+        shell.document("up", "--nodes", "1")
 
 
 def test_down_and_up_switch_it_on_and_off_for_existing_data(tmp_path, monkeypatch):

@@ -51,6 +51,16 @@ def test_variables_of_services_and_links_are_ignored_silently(read, name):
     assert read(links(name), pytest.fail) == read({}, pytest.fail)
 
 
+@pytest.mark.parametrize("read", [read_node, read_gateway])
+def test_the_password_of_a_container_causes_a_warning(read):
+    warnings = []
+
+    assert read({"RAFTCACHE_PASSWORD": "x" * 16}, warnings.append) == read({}, pytest.fail)
+    (warning,) = warnings
+    assert "RAFTCACHE_PASSWORD is ignored" in warning
+    assert "xxx" not in warning
+
+
 def test_a_setting_counts_beside_the_variables_of_a_service():
     assert read_node(ALL_LINKS | {"RAFTCACHE_NODE_NAME": "n7"}, pytest.fail).name == "n7"
 
