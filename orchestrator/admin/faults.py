@@ -68,7 +68,7 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def nodes_with_rules(self) -> set[str]:
-        """The nodes that apply it: both ends of a cut, and otherwise the sender."""
+        """The nodes that apply the fault: both ends of a cut, and otherwise the sender."""
         if self.rule.is_cut:
             return self.ends
         return {target if source == CLIENTS else source for source, target in self.present_pairs}

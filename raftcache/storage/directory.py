@@ -179,8 +179,8 @@ def open_directory(  # noqa: PLR0913 - each describes the node
     check :attr:`Recovered.lacks_snapshot`.
 
     Raises:
-        StateLost: it was never made, or may lack what its node has promised.
-        WrongDirectory: it is another's, or incomplete.
+        StateLost: the directory was never made, or may lack what its node has promised.
+        WrongDirectory: the directory belongs to another node, or is incomplete.
         DirectoryLocked: another process has it open; names it.
         CorruptRecord: a file is damaged.
         StorageError: the durability is not available.

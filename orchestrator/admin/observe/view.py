@@ -54,7 +54,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     state: str
-    """``ready``, ``behind`` or ``removed`` if it answers; otherwise the state of its process."""
+    """``ready``, ``behind`` or ``removed`` if the node answers; otherwise the state of its
+    process."""
     role: str | None
     term: int | None
     commit: int | None

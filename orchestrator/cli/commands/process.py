@@ -274,9 +274,9 @@ def run_restart(call: CommandCall) -> None:
 
     With --rolling, nothing is stopped if cluster.yaml is invalid or has a setting that can't
     change. The gateway is restarted only if it is named, or for a new build, a new
-    `gateway.redis`, or to turn TLS or `gateway.plaintext` on or off. It waits and warns like
-    `start`. A rolling restart ends with exit code 75 after a node that is cut off, because the
-    majority may need the others.
+    `gateway.redis`, or to turn TLS or `gateway.plaintext` on or off. The command waits and warns
+    like `start`. A rolling restart ends with exit code 75 after a node that is cut off, because the
+    majority may need the other nodes.
 
     Examples:
         bin/cluster restart n2

@@ -23,7 +23,7 @@ class _Session:
     ttl_ns: int = 0
     opened: list[Operation] = field(default_factory=list)
     kept_ns: int | None = None
-    """When the last request was sent that is known to have renewed it."""
+    """When the last request was sent that is known to have renewed the session."""
     kept: list[Operation] = field(default_factory=list)
     closes: list[Operation] = field(default_factory=list)
     """Requests to close the session that took effect, or may have."""

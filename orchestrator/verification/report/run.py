@@ -13,7 +13,7 @@ class Fault(msgspec.Struct, frozen=True):
 
     from_ms: float
     to_ms: float
-    """The same as ``from_ms`` if it is over at once, or if its end is not recorded."""
+    """The same as ``from_ms`` if the fault is over at once, or if its end is not recorded."""
     text: str
     action: str = "fault"
     """Its kind as one word, such as ``kill``."""

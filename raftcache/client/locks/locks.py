@@ -160,7 +160,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
             raise loss
 
     def _abandon(self, begun: list[Held]) -> None:
-        """Release leases in the background, until it succeeds or their session has ended."""
+        """Release leases in the background, until that succeeds or their session has ended."""
         for held in begun:
             with suppress(ValueError):  # it has no `with` block
                 self._entered.remove(held)

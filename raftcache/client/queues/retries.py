@@ -1,4 +1,4 @@
-"""Decides whether a failed job is tried again or set aside, and how long it waits before.
+"""Decides whether a failed job is retried, and how long it waits before the retry.
 
 If a worker has ended during the last attempt, the next one claims the job only to set it aside. The
 store would do that without recording the attempts (``store.job_claims``).

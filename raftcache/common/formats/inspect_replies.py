@@ -214,7 +214,7 @@ class GroupInfo(msgspec.Struct, frozen=True):
     unserved_ms: int = 0
     """How long the group is known to have had a lag or pending entries without being served."""
     connected_workers: int | None = None
-    """The open connections that have read from it, or None if they were not counted."""
+    """The open connections that have read from the group, or None if they were not counted."""
 
 
 class JobQueue(msgspec.Struct, frozen=True):

@@ -52,7 +52,7 @@ class Sample(msgspec.Struct, frozen=True):
     cpu_seconds: float = 0.0
     parent_pid: int = 0
     exiting: bool = False
-    """Whether it has begun to exit. It may still hold its ports and files."""
+    """Whether the process has begun to exit. It may still hold its ports and files."""
 
 
 def sample(pid: int) -> Sample | None:

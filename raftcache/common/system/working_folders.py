@@ -22,7 +22,7 @@ class Folder(NamedTuple):
     """The present path, or the last one of a deleted folder."""
     deleted: bool
     link: Path
-    """On Linux, it leads to the folder even if ``path`` does not."""
+    """On Linux, this link leads to the folder even if ``path`` does not."""
     foreign: bool = False
     """Whether the folder is in another mount namespace, or on an unmounted file system. Here,
     ``path`` may name another folder."""

@@ -27,7 +27,7 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
     """How many committed entries the node lacks."""
     alarms: tuple[str, ...]
     client_faults: str
-    """The injected faults between it and its clients, in words; empty if there are none."""
+    """The injected faults between the node and its clients, in words; empty if there are none."""
 
     @property
     def word(self) -> str:

@@ -34,7 +34,7 @@ class QueueRow(msgspec.Struct, frozen=True, kw_only=True):
     pending: int | None = None
     failed: int | None = None
     workers: int | None = None
-    """The blocking pops that wait for it, or the consumers of a group, running or not."""
+    """The blocking pops that wait for the queue, or the consumers of a group, running or not."""
     connected_workers: int | None = None
     """The open connections that have asked the queue for a job. Their workers are idle or busy."""
     oldest_ms: int | None = None

@@ -42,7 +42,7 @@ class Write(msgspec.Struct):
     more_growth: int = 0
     """The part of ``growth`` that arises because earlier writes change the rewritten values."""
     lengths: Lengths | None = None
-    """The lengths of the values that it writes; None if its entry rewrites nothing."""
+    """The lengths of the values that the write stores; None if its entry rewrites nothing."""
     growth: int = 0
     job_growth: int = 0
     """The growth of the job databases; 0 unless they have a limit of their own."""

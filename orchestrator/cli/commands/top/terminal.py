@@ -34,7 +34,7 @@ from .screen import HISTORY, REFRESH_SECONDS, Screen
 from .usage import collect
 
 _USAGE_PAUSE = 2
-"""After asking for the usage, it pauses this many times as long, to spare the nodes."""
+"""After asking for the usage, `top` pauses this many times as long, to spare the nodes."""
 _KEY_MS = 50
 _ESCAPE = 27
 _EVENTS_KEPT = 200

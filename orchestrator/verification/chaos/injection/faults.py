@@ -51,7 +51,8 @@ class _OpenFault:
 
     fault: Fault
     planned_end_ms: float
-    """Counted like the times of the steps; infinite if it lasts until the end."""
+    """The planned end, counted like the times of the steps; infinite if the fault lasts until the
+    end."""
     link: LinkFault | None
     """What is left of a fault of links."""
     id: str = field(default_factory=new_fault_id)

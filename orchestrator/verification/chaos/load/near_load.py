@@ -51,7 +51,7 @@ class NearVerdict(msgspec.Struct, frozen=True):
 
 
 class NearLoad:
-    """The near caches of a load, from :meth:`start` to :meth:`stop`; none unless it has some."""
+    """The near caches of a load, from :meth:`start` to :meth:`stop`; inactive if not configured."""
 
     def __init__(self, load: Load, endpoints: Sequence[str], *, seed: int, began_s: float) -> None:
         self._load = load

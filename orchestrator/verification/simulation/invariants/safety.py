@@ -242,7 +242,7 @@ class Checks:
     def _check_majority(
         self, index: Index, term: Term, configurations: list[Configuration]
     ) -> None:
-        """Check that a majority has it, of a configuration that is in force or was just before."""
+        """Check that a majority has the entry, in the current or the previous configuration."""
 
         def has(server_id: ServerId) -> bool:
             disk = self.log_of(server_id)

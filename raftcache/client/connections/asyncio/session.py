@@ -72,7 +72,7 @@ class AsyncSessionManager(SessionManager):
         return tasks
 
     def start_cleanup(self, cleanup: Cleanup) -> None:
-        """Delete keys in the background, until it succeeds or their session has ended."""
+        """Delete keys in the background, until that succeeds or their session has ended."""
         work = partial(self._clean_up_until_done, cleanup)
         task = asyncio.create_task(self._run_guarded(work, "deleting keys of the session"))
         self._cleanups[task] = cleanup

@@ -51,9 +51,9 @@ class _Attempt(FirstRequest):
     owner: dict[None, str] = {}  # noqa: RUF012 - each struct gets its own
 
     def claim(self, claimant: str) -> bool:
-        """Claim the attempt: the worker to continue, the caller to abandon it.
+        """Claim the attempt. The worker does so to continue it, and the caller to abandon it.
 
-        Only one succeeds.
+        Only the first claim succeeds.
         """
         return self.owner.setdefault(None, claimant) == claimant
 

@@ -82,7 +82,7 @@ class DriverPool:
         )
 
     def start_cleanup(self, cleanup: Cleanup) -> None:
-        """Delete keys in the background, until it succeeds or their session has ended."""
+        """Delete keys in the background, until that succeeds or their session has ended."""
         self._cleanups.append(cleanup)
         self._cleaner.worker.wake()  # the keys are deleted when the worker is idle
 
