@@ -212,7 +212,9 @@ def _own_members(kind: type) -> dict[str, Member]:
 
 def _is_written(function: Any) -> bool:
     """Return whether something is a function of the project, and not a generated one."""
-    return inspect.isfunction(function) and function.__code__.co_filename.startswith(_SOURCE)
+    if not inspect.isfunction(function) or function.__name__ == "__annotate__":  # Python 3.14
+        return False
+    return function.__code__.co_filename.startswith(_SOURCE)
 
 
 @cache

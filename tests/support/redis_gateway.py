@@ -20,7 +20,7 @@ from tests.support.gateway import Running
 from tests.support.nodes import Nodes
 from tests.support.waiting import BOUND_S, wait_until
 
-from .lua import skip_if_refused
+from .lua import require_lua_for
 
 
 def command(*arguments: bytes | str | float) -> bytes:
@@ -54,6 +54,7 @@ class Wire:
         self.socket.close()
 
     def send(self, data: bytes) -> None:
+        require_lua_for(data)
         self.socket.sendall(data)
 
     def ask(self, *arguments: bytes | str | float) -> bytes:
@@ -70,7 +71,6 @@ class Wire:
         """Read one reply."""
         line = self._file.readline()
         assert line.endswith(b"\r\n"), f"the connection ended instead of a reply: {line!r}"
-        skip_if_refused(line)
         kind = line[:1]
         if kind not in b"$=*~%>" or (length := int(line[1:])) < 0:
             return line

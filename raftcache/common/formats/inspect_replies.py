@@ -1,11 +1,12 @@
 """The reply types of the ``inspect`` operation, and the rules that group keys into folders."""
 
 import re
-from os.path import commonprefix
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
 import msgspec
+
+from raftcache.common.text.prefixes import common_prefix
 
 SLOW_MS: Final = 10
 """A request counts as slow if a node or a gateway takes at least this long to answer it."""
@@ -30,7 +31,7 @@ def folder_of(prefix: bytes, key: bytes) -> bytes:
 
 def common_folder(first: bytes, last: bytes) -> bytes:
     """Return the deepest folder that contains two keys, and so all keys between them."""
-    common = first if first == last else commonprefix([first, last]) or b""  # noqa: RUF071 - no paths
+    common = first if first == last else common_prefix([first, last])
     return common[: max(common.rfind(b"/"), common.rfind(b":")) + 1]
 
 

@@ -9,10 +9,10 @@ import contextlib
 import time
 from collections.abc import Callable, Collection, Iterable
 from itertools import islice, pairwise
-from os.path import commonprefix
 from typing import Final, NamedTuple
 
 from raftcache.client.raw import Operation
+from raftcache.common.text.prefixes import common_prefix
 from raftcache.errors import Compacted, RequestError
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.watches import Watch
@@ -59,7 +59,7 @@ class KeyWatches:
         scope = _Scope(key, is_prefix=False)
         if len(self._tasks) >= WATCHES_MAX:
             starts = sorted([key, *(other.start for other in self._tasks)])
-            longest = max(map(commonprefix, pairwise(starts)), key=len)
+            longest = max(map(common_prefix, pairwise(starts)), key=len)
             shared = _Scope(longest or b"", is_prefix=True)
             for other in [other for other in self._tasks if shared.covers(other.start)]:
                 self._tasks.pop(other).cancel()

@@ -14,6 +14,7 @@ from django_redis.cache import RedisCache as DjangoRedisCache
 from flask import Flask
 from flask_caching import Cache
 
+from tests.support.lua import needs_lua
 from tests.support.programs import NODE_MODULES, node_js, system_daemon
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S
@@ -62,6 +63,7 @@ def url(endpoints, tmp_path, monkeypatch):
                 assert wire.ask_all([["DBSIZE"], ["FLUSHALL"]]) == [b":0\r\n", b"+OK\r\n"]
 
 
+@needs_lua
 def test_redis_py(url):
     with redis.from_url(url, decode_responses=True) as client:
         pipeline = client.pipeline()

@@ -15,6 +15,7 @@ from raftcache.gateway.redis.scripts import cache as sources
 from raftcache.gateway.redis.scripts import state_exchange
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Store
+from tests.support.lua import needs_lua
 from tests.support.memory_node import MemoryNode
 from tests.support.nodes import Nodes
 from tests.support.redis_gateway import RedisGateway
@@ -105,6 +106,7 @@ def test_a_script_with_another_digest_is_not_run(node, connect):
 
 
 @pytest.mark.slow
+@needs_lua
 def test_sharing_writes_nothing_and_needs_only_the_role_read(node, connect):
     connect([node.endpoint]).mset(dict.fromkeys(NAMES, 1))
     server = node.store.server
@@ -122,6 +124,7 @@ def test_sharing_writes_nothing_and_needs_only_the_role_read(node, connect):
 
 
 @pytest.mark.slow
+@needs_lua
 def test_with_nodes_of_an_earlier_release_each_gateway_has_its_own(connect):
     store = Store(lambda one: refusal("bad_request") if one["op"].startswith("redis_") else None)
     with FakeNode(store) as old:
@@ -167,6 +170,7 @@ def test_a_dead_node_is_not_asked_again_for_each_command(connect, monkeypatch, c
 
 
 @pytest.mark.slow
+@needs_lua
 def test_eval_displaces_no_loaded_script(node, connect, monkeypatch):
     monkeypatch.setattr(redis_state, "BYTES_MAX", 100)
     first = connect([node.endpoint])
@@ -182,6 +186,7 @@ def test_eval_displaces_no_loaded_script(node, connect, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("generation", [2**53 - 2, 2**53 - 1, 2**63 - 1])
+@needs_lua
 def test_scripts_are_flushed_after_the_highest_generation(node, connect, generation):
     node.ask("redis_script_flush", generation=generation)
     client = connect([node.endpoint])
@@ -208,6 +213,7 @@ def has_fetched(gateway, count):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("flushes", [0, 1])
+@needs_lua
 def test_unused_scripts_and_cursors_outlast_all_gateways_and_nodes(node, monkeypatch, flushes):
     monkeypatch.setattr(state_exchange, "PAUSE_SECONDS", 0.02)
     with RedisGateway([node.endpoint]) as gateway, redis.from_url(gateway.redis_url) as client:
@@ -266,6 +272,7 @@ def test_a_node_that_has_missed_a_flush_does_not_bring_its_scripts_back(node, co
 
 @pytest.mark.processes
 @pytest.mark.slow
+@needs_lua
 def test_scripts_and_cursors_survive_the_loss_of_nodes(tmp_path, connect, monkeypatch):
     monkeypatch.setattr(sources, "RENEWAL_SECONDS", 0)
     with Nodes(tmp_path) as nodes:

@@ -6,10 +6,10 @@ that exists throughout a scan is returned exactly once, despite concurrent write
 
 from functools import partial
 from itertools import chain, compress
-from os.path import commonprefix
 from typing import Final
 
 from raftcache.client.raw import Condition, Result
+from raftcache.common.text.prefixes import common_prefix
 from raftcache.gateway.redis.commands.command import ONE_KEY, READ, Command, Execution, Needs
 from raftcache.gateway.redis.commands.databases import Database
 from raftcache.gateway.redis.commands.listing import cursor_in, scan_options
@@ -71,7 +71,7 @@ def _is_whole(group: Result) -> bool:
 
 def _between(last: bytes, following: bytes) -> bytes:
     """Return the shortest prefix of ``following`` that sorts after ``last``."""
-    return following[: len(commonprefix([last, following])) + 1]  # noqa: RUF071 - no paths
+    return following[: len(common_prefix([last, following])) + 1]
 
 
 def _elements(results: Results) -> list[tuple[bytes, ...]]:

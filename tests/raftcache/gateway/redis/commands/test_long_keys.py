@@ -4,6 +4,7 @@ import pytest
 import redis
 
 from raftcache import Client
+from tests.support.lua import needs_lua
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S
@@ -31,6 +32,7 @@ def assert_is_a_miss(r, key):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("r", [6], indirect=True)
+@needs_lua
 def test_a_key_of_2_kib_works(r):
     key, other = b"k" * 2_048, b"o" * 2_048
 
@@ -43,6 +45,7 @@ def test_a_key_of_2_kib_works(r):
 @pytest.mark.slow
 @pytest.mark.parametrize("r", [6], indirect=True)
 @pytest.mark.parametrize("length", [2_296, 100_000])
+@needs_lua
 def test_a_key_that_is_too_long_is_a_miss(r, length):
     key = b"k" * length
 

@@ -9,6 +9,7 @@ import redis
 from raftcache.gateway.redis.commands.collections import streams
 from raftcache.limits import STREAM_ENTRY_EXTRA_BYTES
 from raftcache.store.collections.actions import ELEMENTS_MAX
+from tests.support.lua import needs_lua
 from tests.support.redis_gateway import Wire
 from tests.support.waiting import BOUND_S
 
@@ -23,6 +24,7 @@ def r(gateway, wire):
 
 
 @pytest.mark.slow
+@needs_lua
 def test_random_pops_return_each_member_once_also_in_scripts_and_transactions(r):
     members = NAMES[:300]
     r.sadd("set", *members)

@@ -18,6 +18,7 @@ from dramatiq.results.backends import RedisBackend
 from huey import PriorityRedisHuey, RedisHuey
 from taskiq_redis import RedisStreamBroker
 
+from tests.support.lua import needs_lua
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S, wait_until
@@ -78,6 +79,7 @@ def fill(connect, write):
 
 
 @pytest.mark.parametrize("producer", PRODUCERS)
+@needs_lua
 def test_no_producer_uses_up_what_workers_need(connect, producer):
     with connect() as scheduler, connect() as worker, connect() as other:
         assert scheduler.eval("return redis.call('zrem', KEYS[1], 'due')", 1, "schedule")

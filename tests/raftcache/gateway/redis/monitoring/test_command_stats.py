@@ -9,6 +9,7 @@ import redis
 from raftcache.gateway.redis.limits import ERROR_CODES_MAX, UNKNOWN_NAMES_MAX
 from raftcache.gateway.redis.monitoring.command_stats import CommandStats
 from raftcache.gateway.redis.resp.replies import ReplyError
+from tests.support.lua import needs_lua
 from tests.support.redis_cluster import JOBS, run, send
 from tests.support.redis_gateway import Wire
 from tests.support.waiting import BOUND_S
@@ -68,6 +69,7 @@ def test_refused_commands_are_named_in_info_and_in_the_metrics(cluster, client):
 
 
 @pytest.mark.processes
+@needs_lua
 def test_an_error_that_a_script_ignores_is_counted(client):
     client.eval("redis.pcall('getbit', 'a', 1) redis.pcall('incrby', 'a', 'x')", 0)
 

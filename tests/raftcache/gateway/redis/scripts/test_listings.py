@@ -14,10 +14,11 @@ from raftcache.gateway.redis.scripts.sandbox.prefetch.fetched import OutdatedErr
 from raftcache.gateway.redis.scripts.sandbox.scratch.budget import Budget
 from raftcache.gateway.redis.scripts.sandbox.scratch.scratch import Scratch
 from raftcache.limits import GROUP_OPS_MAX, HOLD_MS_MAX
+from tests.support.lua import needs_lua
 from tests.support.redis_gateway import RedisGateway, Wire, command, intercept_requests
 from tests.support.waiting import BOUND_S
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, needs_lua]
 
 COUNTS = ["#redis.call('keys', 'k*')", "#redis.call('scan', 0)[2]", "redis.call('dbsize')"]
 BY_SCAN = """

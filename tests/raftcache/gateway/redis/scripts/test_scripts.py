@@ -9,11 +9,14 @@ import pytest
 from raftcache.gateway.redis.backend.statistics import Statistics
 from raftcache.gateway.redis.resp.replies import unavailable
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
+from tests.support.lua import needs_lua
 from tests.support.redis_cluster import is_hold, is_write, send
 from tests.support.redis_gateway import RedisGateway, Wire, command
 from tests.support.waiting import wait_until
 
 from .script_examples import EXAMPLES
+
+pytestmark = needs_lua
 
 LIMITER = """
 local count = redis.call('incr', KEYS[1])

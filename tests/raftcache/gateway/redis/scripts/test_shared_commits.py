@@ -7,13 +7,14 @@ import pytest
 
 from raftcache.gateway.redis.scripts import group_runs
 from tests.support.effort import scaled
+from tests.support.lua import needs_lua
 from tests.support.redis_cluster import (
     is_write,
     names_in,
 )
 from tests.support.redis_gateway import Wire, command, intercept_requests
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, needs_lua]
 
 COUNT = "return redis.call('incr', KEYS[1])"
 SWAP = "return redis.call('getset', KEYS[1], redis.call('get', KEYS[2]) or 7)"
