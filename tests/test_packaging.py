@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftcache.common.versions.build import build_in
+from raftcache.common.build import build_in
 from tests.support.nowhere import NOWHERE
 from tests.support.paths import ROOT
 
@@ -244,6 +244,6 @@ def test_the_installed_command_line_starts_a_cluster(programs: Path, tmp_path: P
 
 
 def test_the_wheel_is_the_same_build_as_its_source(fresh: Path, tmp_path: Path) -> None:
-    program = "from raftcache.common.versions.build import build_in; print(build_in())"
+    program = "from raftcache.common.build import build_in; print(build_in())"
 
     assert run(fresh, "-c", program, cwd=tmp_path).stdout.strip() == build_in()

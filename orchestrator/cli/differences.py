@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from raftcache.common.text.program import PROGRAM
-from raftcache.common.versions.upgrades import UPGRADE_PATH, is_too_old
+from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
 from raftcache.status import Status
 
 from ..admin.observe.view import ClusterView

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from raftcache.common.versions.build import running_build
+from raftcache.common.build import running_build
 
 from .app import Gateway
 from .file_limit import within_file_limit

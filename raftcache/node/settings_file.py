@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from raftcache.common.versions.build import running_build
+from raftcache.common.build import running_build
 from raftcache.errors import RaftCacheError
 from raftcache.raft.types import RaftOptions
 from raftcache.settings import (

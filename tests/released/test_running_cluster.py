@@ -10,7 +10,7 @@ from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache.client import Client, Unsupported
-from raftcache.common.versions.upgrades import UPGRADE_PATH
+from raftcache.common.upgrades import UPGRADE_PATH
 from tests.support.paths import ROOT
 from tests.support.redis_gateway import RedisGateway, Wire
 from tests.support.shell import Shell

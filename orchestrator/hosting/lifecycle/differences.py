@@ -6,9 +6,9 @@ from typing import TypeAlias
 
 import msgspec
 
+from raftcache.common.build import build_in
 from raftcache.common.text.program import PROGRAM
-from raftcache.common.versions.build import build_in
-from raftcache.common.versions.upgrades import UPGRADE_PATH, is_too_old
+from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
 from raftcache.settings import LIVE_SETTINGS, shared_values
 
 from ...admin.observe.view import ClusterView

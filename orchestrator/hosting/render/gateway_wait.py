@@ -30,7 +30,7 @@ from concurrent.futures import ThreadPoolExecutor
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Process 1 would ignore it.
 try:
     from raftcache.client import Client
-    from raftcache.common.versions.build import running_build
+    from raftcache.common.build import running_build
     from raftcache.errors import RaftCacheError
 except ImportError as error:
     print("not waiting for the nodes, because this image can't ask them:", error)

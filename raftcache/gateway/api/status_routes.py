@@ -11,8 +11,8 @@ import msgspec
 from aiohttp.web import Response
 
 from raftcache.client import RequestError
+from raftcache.common.build import running_build
 from raftcache.common.text.names import natural_key
-from raftcache.common.versions.build import running_build
 from raftcache.gateway.http import responses
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.responses import HttpError, error_of

@@ -16,8 +16,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftcache.client.raw import EventSubscription
+from raftcache.common.build import running_build
 from raftcache.common.text.program import PROGRAM
-from raftcache.common.versions.build import running_build
 from raftcache.gateway.api.context import Context
 from raftcache.gateway.settings import NodeAddress, Settings
 from raftcache.monitoring.health.tracker import SILENT_MS, HealthTracker

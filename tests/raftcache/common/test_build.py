@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from raftcache import __version__
-from raftcache.common.versions.build import PACKAGE, build_in, running_build
+from raftcache.common.build import PACKAGE, build_in, running_build
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftcache.common.versions.upgrades import is_too_old
+from raftcache.common.upgrades import is_too_old
 
 
 @pytest.mark.parametrize("build", ["0.1.0", "0.2.0+5d41402a", "0.2.99"])

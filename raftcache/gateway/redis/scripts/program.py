@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from raftcache.common.versions.build import PACKAGE
+from raftcache.common.build import PACKAGE
 
 from . import sandbox
 from .sandbox import launcher

@@ -14,7 +14,7 @@ from orchestrator.hosting.render.gateway_wait import (
 )
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache import __version__
-from raftcache.common.versions.build import running_build
+from raftcache.common.build import running_build
 from tests.released.releases import RELEASES, SUPPORTED_RELEASES, check_out
 from tests.support.fake_node import FakeNode
 from tests.support.paths import ROOT

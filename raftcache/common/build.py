@@ -1,4 +1,7 @@
-"""Identifies the code of a node or a gateway, also between commits with the same version number."""
+"""Identifies the code of a node or a gateway, also between commits with the same version number.
+
+Rendered Kubernetes manifests import this module from the image of any release, so it must not move.
+"""
 
 import os
 import zlib
@@ -9,7 +12,7 @@ from typing import Final
 
 from raftcache.version import __version__
 
-PACKAGE: Final = Path(__file__).resolve().parents[2]
+PACKAGE: Final = Path(__file__).resolve().parents[1]
 _SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")
 """The file types in the checksum. Bytecode and editor backups are excluded."""
 

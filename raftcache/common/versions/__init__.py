@@ -1,1 +1,0 @@
-"""Identifies builds, and the releases that can be upgraded."""
