@@ -73,15 +73,7 @@ def read_gateway_settings(
         UsageError: the endpoints of the nodes are missing.
         BadConfiguration: a value is not allowed, or a required value is missing.
     """
-    own = setting_variables(
-        environment, VARIABLES, list(map(variable_of, (*FLAGS, *_GENERAL))), warn
-    )
-    values = {
-        flag: given.get(flag)
-        or own.get(variable_of(flag))
-        or read_variable(_GENERAL.get(flag, ""), environment)
-        for flag in (*FLAGS, *_GENERAL)
-    }
+    values = _flag_values(given, environment, warn)
     if not values["endpoints"]:
         raise UsageError(
             "--endpoints is missing: it names one or several nodes of the cluster",
@@ -135,6 +127,21 @@ def read_gateway_settings(
             reason="changes of the cluster need a token: start the gateway with --tokens",
         ),
     )
+
+
+def _flag_values(
+    given: Mapping[str, str | None], environment: Mapping[str, str], warn: Callable[[str], None]
+) -> dict[str, str]:
+    """Return the value of each flag, from the command line or else from its variable."""
+    own = setting_variables(
+        environment, VARIABLES, list(map(variable_of, (*FLAGS, *_GENERAL))), warn
+    )
+    return {
+        flag: given.get(flag)
+        or own.get(variable_of(flag))
+        or read_variable(_GENERAL.get(flag, ""), environment)
+        for flag in (*FLAGS, *_GENERAL)
+    }
 
 
 def _setting(name: str, flag: str, values: Mapping[str, str]) -> Any:
