@@ -17,7 +17,6 @@ from raftcache.client.requests import records, value_codecs
 
 MODULES = (client, recipes)
 COLUMNS = 100
-PAGE_COLUMNS = 120
 
 _SOURCE = client.__path__[0].removesuffix("client")
 _OPERATORS = {"__contains__", "__getitem__", "__setitem__", "__delitem__", "__iter__", "__len__"}
@@ -303,7 +302,7 @@ def _item(term: str, text: str) -> str:
 def _filled(text: str, indent: str = "") -> str:
     line = " ".join(_inline(text).split())
     return textwrap.fill(
-        line, PAGE_COLUMNS, subsequent_indent=indent, break_on_hyphens=False, break_long_words=False
+        line, COLUMNS, subsequent_indent=indent, break_on_hyphens=False, break_long_words=False
     )
 
 

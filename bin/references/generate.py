@@ -20,11 +20,10 @@ from orchestrator.hosting.config.example import example
 from orchestrator.hosting.config.schema import schema
 from raftcache.common.text.program import PROGRAM
 
-from .api_reference import api
+from .api_reference import COLUMNS, api
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 BEGIN = "<!-- generated: .venv/bin/python -m bin.references.generate -->"
-COLUMNS = 120
 EXAMPLE_LINES = 3
 END = "<!-- end of the generated part -->"
 _CODE = re.compile(
