@@ -1,6 +1,6 @@
 """The commands of both clients; :mod:`.blocking_client` and :mod:`.async_client` send them.
 
-:class:`AsyncCommands` derives its methods from those of :class:`Commands`. So these return the
+:class:`AsyncCommands` derives its methods from :class:`Commands`. So each method returns the
 result of ``_perform`` or ``_run`` as it is.
 """
 

@@ -121,7 +121,7 @@ def _append(state: RaftState, configuration: Configuration) -> Index:
     data = encode_configuration(configuration)
     index = replication.propose(state, EntryKind.CONFIGURATION, data)
     state.configurations.append((index, configuration))
-    lease.end(state)  # Those who have promised need not be a majority of the new voters.
+    lease.end(state)  # The nodes that promised need not be a majority of the new voters.
     present = state.progress
     # A new server gets this entry first, and its response tells where its log ends.
     state.progress = {

@@ -10,10 +10,7 @@ import msgspec
 
 from raftcache.operations import JobWrite
 from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
-from raftcache.store.model.commands import (
-    Command,
-    keys_of,
-)
+from raftcache.store.model.commands import Command, keys_of
 
 from .evictor import Evictor
 from .exemptions import (

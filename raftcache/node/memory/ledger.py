@@ -13,11 +13,7 @@ import msgspec
 from raftcache.common.process.progress import report_progress, with_progress
 from raftcache.node.context import NodeContext
 from raftcache.raft.types import Index, Term
-from raftcache.store.model.commands import (
-    AnyEvict,
-    Command,
-    keys_of,
-)
+from raftcache.store.model.commands import AnyEvict, Command, keys_of
 
 from .assumptions import Assumptions
 from .dry_runs import DryRuns

@@ -338,9 +338,7 @@ class CommandQueue(RequestQueue[Entry]):
             else:
                 served |= databases
                 last.append(entry)
-            if (
-                not entry.context.waits.for_quorum
-            ):  # The cluster answers, so this wait is no outage.
+            if not entry.context.waits.for_quorum:  # The cluster answers, so this is no outage.
                 entry.context.deadline.renew()
                 entry.deadline_ms = entry.context.deadline.expires_at * 1_000
         self._waiting = deque(first + last)

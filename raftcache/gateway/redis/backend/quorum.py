@@ -149,9 +149,8 @@ class Quorum:
         Return 0 if the gateway should stop waiting for the outcome.
         """
         self.report_unanswered()
-        return (
-            context.deadline.seconds if await self._await_recovery(context, timed_out=True) else 0
-        )
+        is_extended = await self._await_recovery(context, timed_out=True)
+        return context.deadline.seconds if is_extended else 0
 
     async def _await_recovery(self, context: CommandContext, *, timed_out: bool) -> bool:
         """Wait for a quorum, or until the clients disconnect. Return whether to continue."""

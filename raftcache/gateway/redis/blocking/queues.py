@@ -281,8 +281,8 @@ class Queues:
                 return waiter.arrival <= started_at
             return waiter.is_blocked and waiter.arrival <= consumer.arrival
 
-        context = started_at + self._backend.seconds / 4
-        while (sources := self._with_sources(keys)) and time.monotonic() < context:
+        deadline = started_at + self._backend.seconds / 4
+        while (sources := self._with_sources(keys)) and time.monotonic() < deadline:
             has_advanced = self._has_advanced
             found = await self._read(list(filter(self._has_pops, sources)))
             due = {key for key, stat in found.items() if self._has_pop(key, stat, is_earlier)}
