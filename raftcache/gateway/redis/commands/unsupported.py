@@ -22,7 +22,9 @@ _ADVICE: Final = {
         for what, names in _MISSING.items()
     },
     "ACL": "the gateway has tokens with roles instead of users (docs/operate/security.md)",
-    "BGREWRITEAOF BGSAVE SAVE": "the nodes take their own snapshots (docs/operate/operations.md)",
+    "BGREWRITEAOF BGSAVE SAVE": (
+        "the nodes take their own snapshots (docs/operate/backup-and-recovery.md)"
+    ),
     "DUMP MIGRATE PSYNC REPLICAOF RESTORE SLAVEOF SYNC": (
         "copy data from or to Redis with `import redis://HOST:PORT` and"
         " `export redis://HOST:PORT` of the command line (docs/guides/move-from-redis.md)"
