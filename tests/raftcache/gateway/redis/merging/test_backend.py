@@ -96,3 +96,17 @@ def test_pops_of_which_some_are_acknowledged_and_some_requeued(gateway, seed):
 
     left = gateway.wire.ask("LRANGE", "queue", 0, -1).split()[2::2]
     assert left == [job for job, was_delivered in were_delivered.items() if not was_delivered]
+
+
+def test_a_shared_request_waits_as_long_as_any_of_its_commands(gateway, seed):
+    random = Random(seed)
+
+    async def compare():
+        contexts = [CommandContext(BOUND_S, (Caller(),)) for _ in range(3)]
+        shared = CommandContext.shared(contexts)
+        for context in random.sample(contexts, 3):
+            context.callers[0].leave(awaits_replies=random.random() < 0.2)
+            assert shared.waits_through_outage == any(c.waits_through_outage for c in contexts)
+            assert shared.is_abandoned == all(c.is_abandoned for c in contexts)
+
+    gateway.gateway.run(compare())

@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from raftcache.store.collections.consumer_groups import deliveries
 from tests.support.effort import scaled
 from tests.support.fake_node import refusal
 from tests.support.redis_cluster import JOBS, OK, is_write, run
@@ -95,7 +96,7 @@ def test_scripts_whose_writes_to_one_key_are_combined(gateway, seed, family):
     compare(gateway, [[(gateway.wire, pipeline())] for _ in range(10)])
 
 
-def test_consumers_with_different_streams_groups_and_options(gateway, seed):
+def test_consumers_with_different_streams_groups_and_options(gateway, seed, monkeypatch):
     """The IDs in the replies show in which order the deliveries took place."""
     random = Random(seed)
     wires = [gateway.connect(0, random.choice([2, 3])) for _ in range(20)]
@@ -118,7 +119,8 @@ def test_consumers_with_different_streams_groups_and_options(gateway, seed):
         gateway.one_by_one([(gateway.wire, poll) for poll in first_polls])
         return dict(zip(calls, execute(calls), strict=True)), run(gateway.wire, state)
 
-    for _ in range(3):
+    for reply_bytes in (10_000, 10_000, 1):
+        monkeypatch.setattr(deliveries, "_SHARED_BYTES_MAX", reply_bytes)
         calls = list(map(call, random.sample(range(len(wires)), len(wires))))
         replies, stored = outcome(gateway.together, calls)
         ids = {call: re.findall(rb"\d+-0", reply) for call, [reply] in replies.items()}
@@ -135,16 +137,18 @@ def test_a_producer_does_not_get_the_reserve_of_a_worker(gateway, seed, form):
     full = refusal("over_quota", "no", has_job_reserve=True)
     for work in random.sample(WORK, len(WORK)):
         gateway.reset()
-        worker, other, *producers = (gateway.connect(JOBS) for _ in range(4))
+        worker, other, *producers = (gateway.connect(JOBS) for _ in range(5))
         run(worker, "RPUSH queue a b c; LPOP queue; ZADD due 1 job 2 next; XADD stream 1 f v")
         run(worker, "XGROUP CREATE stream g 0; XREADGROUP GROUP g c STREAMS stream >")
-        pushes = [(wire, form(f"RPUSH {n} job")) for n, wire in enumerate([*producers, worker])]
-        gateway.together(random.sample([*pushes[:2], (other, form(work))], 3))
+        pushes = [(wire, form(f"RPUSH {n} job")) for n, wire in enumerate(producers)]
+        gateway.together([*pushes[:2], *random.sample([pushes[2], (other, form(work))], 2)])
 
         gateway.answer(lambda r: is_write(r) and r.get("job_write") != "worker", full)
-        random.shuffle(pushes)
-        for (wire, _), [reply] in zip(pushes, gateway.together(pushes), strict=True):
-            assert reply.startswith(b":1" if wire is worker else b"-OOM"), work
+        caches = [(gateway.connect(database), form("INCR n")) for database in (0, 1)]
+        for others in (pushes, caches):
+            calls = random.sample([*others, (worker, form("RPUSH results 1"))], len(others) + 1)
+            for (wire, _), [reply] in zip(calls, gateway.together(calls), strict=True):
+                assert reply.startswith(b":" if wire is worker else b"-OOM"), work
 
 
 @pytest.mark.parametrize("form", [str, as_script], ids=["commands", "scripts"])

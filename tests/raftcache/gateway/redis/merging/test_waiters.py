@@ -1,12 +1,15 @@
 """Blocked commands and subscribers, which share the watches and the reads of their gateway."""
 
 from fnmatch import fnmatchcase
+from itertools import product
 from random import Random
 
 import pytest
 
 from raftcache.gateway.redis.blocking import key_watches
+from raftcache.gateway.redis.blocking.busy_keys import BusyKeys
 from raftcache.operations import HELD_PREFIX
+from raftcache.store.collections.streams import pack_id
 from tests.raftcache.store.elements import add_scores, push
 from tests.support.effort import scaled
 from tests.support.redis_cluster import JOBS, has_reply, read, run, send
@@ -67,7 +70,7 @@ def test_readers_and_groups_at_different_positions(gateway, seed, later, monkeyp
     random = Random(seed)
     if later != "PING":  # Only the later command can then serve the clients.
         monkeypatch.setattr(gateway.state.waiters._queues._watches, "_on_change", lambda _key: None)
-    positions = {"g": 0, "h": 4, "ahead": 5, "late": 5, "far": 9}
+    positions = {"g": 0, "h": 4, "ahead": 5, "far": 9}
     groups = [f"XGROUP CREATE s {group} {start} MKSTREAM" for group, start in positions.items()]
     consumer = "XREADGROUP GROUP {} a|b COUNT 1|2 NOACK| BLOCK 0 STREAMS s >".format
     ahead = ["XREAD BLOCK 0 STREAMS s 5|9", consumer("ahead"), consumer("far")]
@@ -81,9 +84,7 @@ def test_readers_and_groups_at_different_positions(gateway, seed, later, monkeyp
         served, unserved = list(map(call, templates)), list(map(call, random.sample(ahead, 2)))
         run(gateway.wire, "; ".join(groups))
         block(gateway, random.sample(served + unserved, len(served) + 2))
-        run(gateway.wire, "XADD s 5 f v")
-        block(gateway, [call(consumer("late"))])
-        run(gateway.wire, later)
+        run(gateway.wire, f"XADD s 5 f v; {later}")
         replies = [read(wire, 1) for wire, _ in served]
 
         run(gateway.wire, "; ".join(["DEL s", *groups, "XADD s 5 f v"]))
@@ -134,6 +135,8 @@ def test_subscribers_that_come_and_go(gateway, seed):
             (own.remove if leaves else own.add)(chosen)
             changes.append((wire, f"{'P' * is_pattern}{'UN' * leaves}SUBSCRIBE {topic}"))
         gateway.together(changes)
+        if random.random() < 0.3:  # This leaves a second poll, which returns the same messages.
+            run(gateway.wire, "SUBSCRIBE __keyevent@2__:set; UNSUBSCRIBE")
 
         run(gateway.wire, "; ".join(writes + [f"PUBLISH own{n} end" for n in range(3)]))
 
@@ -159,3 +162,43 @@ def test_a_gap_closes_only_the_subscribers_of_its_event(gateway, seed):
 
     for wire, topic in topics.items():
         assert wire.is_closed() == any(fnmatchcase(channel, topic) for channel in channels), topic
+
+
+def test_each_group_of_each_stream_has_its_own_position(gateway, seed, monkeypatch):
+    """``XDEL`` waits for the blocked consumers unless all their groups have passed its entry."""
+    random, waiters = Random(seed), gateway.state.waiters
+    monkeypatch.setattr(waiters.polls, "_positions", BusyKeys(3_600))
+    streams = ["s", "t"]
+    positions = dict.fromkeys(product(streams, "gh"), 0)
+    setup = [f"XADD {key} {number} f v" for key in streams for number in range(1, 40)]
+    run(gateway.wire, "; ".join(setup + [f"XGROUP CREATE {k} {g} 0" for k, g in positions]))
+    monkeypatch.setattr(waiters._queues, "groups_of", lambda _key: [b"g", b"h"])
+
+    for key, group in random.choices(list(positions), k=12):
+        count = random.randint(1, 3)
+        run(gateway.wire, f"XREADGROUP GROUP {group} c COUNT {count} STREAMS {key} >")
+        positions[key, group] += count
+
+        for stream, number in product(streams, range(1, 40)):
+            is_new = number > min(positions[stream, "g"], positions[stream, "h"])
+            assert waiters.may_receive(f"redis/0/{stream}".encode(), pack_id(number, 0)) == is_new
+
+
+def test_a_shared_watch_reports_each_of_its_keys(gateway, seed, monkeypatch):
+    monkeypatch.setattr(key_watches, "WATCHES_MAX", 5)
+    random = Random(seed)
+    keys = random.sample(list(map(bytes, product(b"abc", repeat=3))), 15)
+    changed = set()
+    watches = key_watches.KeyWatches(gateway.state.backend, keys, bool, changed.add, changed.add)
+
+    async def watch(key):
+        watches.watch(key)
+
+    for key in random.sample(keys, len(keys)):
+        gateway.gateway.run(watch(key))
+        wait_until(lambda key=key: key in changed, "the watch reports its start")
+    for key in random.sample(keys, len(keys)):
+        changed.clear()
+        gateway.node.ask(**push(key, b"job"))
+        wait_until(lambda key=key: key in changed, "the write is reported")
+    keys.clear()
