@@ -8,15 +8,16 @@ far below all limits, and its numbers are exact in any floating-point type.
 import re
 from collections.abc import Callable, Iterator
 from copy import deepcopy
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
+from raftcache.client.requests.maps import Result
 from raftcache.store.collections import actions as a
 
 from .model_groups import NO_ID, ModelGroup, StreamDraft, execute_on_groups
 
 Element: TypeAlias = tuple[bytes, Any]
-Fields: TypeAlias = dict[str, Any]
-_VALUE_FIELDS: Final = {"hash": "values", "stream": "values", "zset": "scores"}
+_Column: TypeAlias = Literal["values", "scores", "numbers"]
+_VALUE_FIELDS: Final[dict[str, _Column]] = {"hash": "values", "stream": "values", "zset": "scores"}
 _NUMBER: Final = re.compile(rb"0|-?[1-9][0-9]*")
 
 
@@ -60,15 +61,15 @@ class _Draft:
         part = int(isinstance(selection, a.Scores))
         return [at for at in ordered if _is_within(self.elements[at][part], selection)]
 
-    def shown(self, positions: list[int], *, values: bool = True) -> Fields:
+    def shown(self, positions: list[int], *, values: bool = True) -> Result:
         """Return the fields of an outcome with these elements."""
-        fields: Fields = {"count": len(positions)}
+        fields: Result = {"count": len(positions)}
         fields["members"] = [self.elements[position][0] for position in positions]
         if values and self.type in _VALUE_FIELDS:
             fields[_VALUE_FIELDS[self.type]] = [self.elements[at][1] for at in positions]
         return fields
 
-    def drop(self, positions: list[int]) -> Fields:
+    def drop(self, positions: list[int]) -> Result:
         """Remove these elements, and return their count."""
         self.dropped += [self.elements[position][0] for position in positions]
         self.elements = [kept for at, kept in enumerate(self.elements) if at not in positions]
@@ -98,7 +99,7 @@ class _Draft:
 
 def execute(
     type_name: str, before: ModelCollection | None, action: a.Action, now_ms: int | None = None
-) -> tuple[ModelCollection | None, Fields]:
+) -> tuple[ModelCollection | None, Result]:
     """Return the new value and the outcome of an action. An unchanged value is ``before``.
 
     ``now_ms`` is None before the command version of consumer groups, which counts removed entries.
@@ -130,7 +131,7 @@ def _with_removals(stream: ModelCollection, draft: _Draft, action: a.Action) -> 
 
 def _on_groups(
     before: ModelCollection | None, action: a.Action, now_ms: int
-) -> tuple[ModelCollection | None, Fields]:
+) -> tuple[ModelCollection | None, Result]:
     old = before or ModelCollection("stream", ())
     length, groups = len(old.elements), deepcopy(dict(old.groups))
     draft = StreamDraft(
@@ -162,17 +163,18 @@ def _splitmix64(seed: int) -> Iterator[int]:
         yield number ^ number >> 31
 
 
-def _count(draft: _Draft, action: a.Count) -> Fields:
+def _count(draft: _Draft, action: a.Count) -> Result:
     return {"count": len(draft.positions(action.selection or a.Ranks()))}
 
 
-def _slice(draft: _Draft, action: a.Slice) -> Fields:
+def _slice(draft: _Draft, action: a.Slice) -> Result:
     positions = draft.positions(action.selection, reverse=action.reverse)
     return draft.shown(positions[action.offset :][: action.limit], values=action.values)
 
 
-def _look_up(draft: _Draft, action: a.LookUp) -> Fields:
+def _look_up(draft: _Draft, action: a.LookUp) -> Result:
     found = dict(draft.elements)
+    name: _Column
     name = _VALUE_FIELDS.get(draft.type, "values") if action.wanted == "values" else "numbers"
     if action.wanted == "ranks":
         found = {member: rank for rank, member in enumerate(found)}
@@ -180,22 +182,24 @@ def _look_up(draft: _Draft, action: a.LookUp) -> Fields:
         found = {member: len(value or b"") for member, value in found.items()}
     elif draft.type == "set":
         found = dict.fromkeys(found, b"")
-    return {"count": len(found.keys() & action.members), name: list(map(found.get, action.members))}
+    fields: Result = {"count": len(found.keys() & action.members)}
+    fields[name] = list(map(found.get, action.members))
+    return fields
 
 
-def _find(draft: _Draft, action: a.Find) -> Fields:
+def _find(draft: _Draft, action: a.Find) -> Result:
     examined = draft.positions(a.Ranks(), reverse=action.reverse)[: action.examined_max]
     found = [position for position in examined if draft.elements[position][0] == action.element]
     numbers = found[action.offset :][: action.limit]
     return {"count": len(numbers), "numbers": numbers}
 
 
-def _sample(draft: _Draft, action: a.Sample) -> Fields:
+def _sample(draft: _Draft, action: a.Sample) -> Result:
     positions = draft.drawn(action.seed, action.count, repeats=action.repeats)
     return draft.shown(positions, values=action.values)
 
 
-def _push(draft: _Draft, action: a.Push) -> Fields:
+def _push(draft: _Draft, action: a.Push) -> Result:
     if action.if_exists and not draft.existed:
         return {}
     for element in action.elements:
@@ -203,17 +207,17 @@ def _push(draft: _Draft, action: a.Push) -> Fields:
     return {"count": len(action.elements)}
 
 
-def _pop(draft: _Draft, action: a.Pop) -> Fields:
+def _pop(draft: _Draft, action: a.Pop) -> Result:
     positions = draft.positions(a.Ranks(), reverse=action.last)[: action.count]
     return (draft.shown(positions) if action.returns else {}) | draft.drop(positions)
 
 
-def _pop_random(draft: _Draft, action: a.PopRandom) -> Fields:
+def _pop_random(draft: _Draft, action: a.PopRandom) -> Result:
     positions = draft.drawn(action.seed, action.count)
     return (draft.shown(positions, values=False) if action.returns else {}) | draft.drop(positions)
 
 
-def _put(draft: _Draft, action: a.Put) -> Fields:
+def _put(draft: _Draft, action: a.Put) -> Result:
     old = dict(draft.elements)
     for position, member in enumerate(action.members):
         if not action.only_new or member not in old:
@@ -222,8 +226,8 @@ def _put(draft: _Draft, action: a.Put) -> Fields:
     return {"count": len(draft.elements) - len(old)}
 
 
-def _put_scores(draft: _Draft, action: a.PutScores) -> Fields:
-    fields: Fields = {"count": 0, "updated": 0}
+def _put_scores(draft: _Draft, action: a.PutScores) -> Result:
+    fields: Result = {"count": 0, "updated": 0}
     for member, score in zip(action.members, action.scores, strict=True):
         old = dict(draft.elements).get(member)
         new = old + score if action.increment and old is not None else score
@@ -239,7 +243,7 @@ def _put_scores(draft: _Draft, action: a.PutScores) -> Fields:
     return fields
 
 
-def _increment(draft: _Draft, action: a.Increment) -> Fields:
+def _increment(draft: _Draft, action: a.Increment) -> Result:
     assert isinstance(action.by, int), "the workload adds only integers"
     old = dict(draft.elements).get(action.member)
     if old is not None and not _NUMBER.fullmatch(old):
@@ -250,11 +254,11 @@ def _increment(draft: _Draft, action: a.Increment) -> Fields:
     return {"count": int(old is None), "values": [total]}
 
 
-def _remove(draft: _Draft, action: a.Remove) -> Fields:
+def _remove(draft: _Draft, action: a.Remove) -> Result:
     return draft.drop([at for member in set(action.members) for at in draft.matches(member)])
 
 
-def _remove_range(draft: _Draft, action: a.RemoveRange) -> Fields:
+def _remove_range(draft: _Draft, action: a.RemoveRange) -> Result:
     selected = draft.positions(action.selection)
     count = len(selected[: action.limit])
     is_limited = count < len(selected)
@@ -263,13 +267,13 @@ def _remove_range(draft: _Draft, action: a.RemoveRange) -> Fields:
     return draft.drop(selected[:count]) | {"more": is_limited}
 
 
-def _trim(draft: _Draft, action: a.Trim) -> Fields:
+def _trim(draft: _Draft, action: a.Trim) -> Result:
     kept = draft.positions(action.ranks)
     draft.is_written = True
     return draft.drop([at for at in range(len(draft.elements)) if at not in kept])
 
 
-def _replace(draft: _Draft, action: a.Replace) -> Fields:
+def _replace(draft: _Draft, action: a.Replace) -> Result:
     positions = draft.positions(a.Ranks(action.rank, action.rank))
     for position in positions:
         draft.elements[position] = (action.element, None)
@@ -277,18 +281,18 @@ def _replace(draft: _Draft, action: a.Replace) -> Fields:
     return {"count": len(positions)}
 
 
-def _insert(draft: _Draft, action: a.Insert) -> Fields:
+def _insert(draft: _Draft, action: a.Insert) -> Result:
     positions = draft.matches(action.pivot)[:1]
     for position in positions:
         draft.elements.insert(position + action.after, (action.element, None))
     return {"count": len(positions)}
 
 
-def _remove_equal(draft: _Draft, action: a.RemoveEqual) -> Fields:
+def _remove_equal(draft: _Draft, action: a.RemoveEqual) -> Result:
     return draft.drop(draft.matches(action.element, reverse=action.reverse)[: action.limit])
 
 
-def _add_entry(draft: _Draft, action: a.AddEntry) -> Fields:
+def _add_entry(draft: _Draft, action: a.AddEntry) -> Result:
     if action.if_exists and not draft.existed:
         return {}
     last = int.from_bytes(draft.last_id or b"")
@@ -305,7 +309,7 @@ def _add_entry(draft: _Draft, action: a.AddEntry) -> Fields:
     return {"count": 1}
 
 
-_ACTIONS: Final[dict[type, Callable[[_Draft, Any], Fields]]] = {
+_ACTIONS: Final[dict[type, Callable[[_Draft, Any], Result]]] = {
     a.Count: _count,
     a.Slice: _slice,
     a.LookUp: _look_up,

@@ -8,9 +8,8 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from raftcache.client.requests.maps import Result
 from raftcache.store.collections import actions as a
-
-from ...generator import Fields
 
 NO_ID: Final = bytes(16)
 
@@ -73,13 +72,13 @@ class StreamDraft:
             read = self.count_up_to(group.last_id)
         return None if read is None else self.added - read
 
-    def shown(self, ids: list[bytes], *, just_ids: bool = False) -> Fields:
+    def shown(self, ids: list[bytes], *, just_ids: bool = False) -> Result:
         """Return the fields of an outcome with these entries."""
         values = None if just_ids else list(map(self.entries.get, ids))
         return {"count": len(ids), "members": ids, "values": values}
 
 
-def execute_on_groups(stream: StreamDraft, action: Any) -> Fields:
+def execute_on_groups(stream: StreamDraft, action: Any) -> Result:
     """Execute an action of ``GROUP_ACTIONS``."""
     if stream.last_id is None:
         if not getattr(action, "creates_stream", False):
@@ -92,7 +91,7 @@ def execute_on_groups(stream: StreamDraft, action: Any) -> Fields:
     return _ON_GROUP[type(action)](stream, stream.groups[action.group], action)
 
 
-def _set_last_id(stream: StreamDraft, action: a.SetLastId) -> Fields:
+def _set_last_id(stream: StreamDraft, action: a.SetLastId) -> Result:
     if stream.ids_after(action.last_id):
         return {"unmet": "id_too_small"}
     if action.entries_added is not None:
@@ -104,7 +103,7 @@ def _set_last_id(stream: StreamDraft, action: a.SetLastId) -> Fields:
     return {"count": 1}
 
 
-def _create_group(stream: StreamDraft, action: a.CreateGroup) -> Fields:
+def _create_group(stream: StreamDraft, action: a.CreateGroup) -> Result:
     if action.group in stream.groups:
         return {"unmet": "group_exists"}
     group = stream.groups[action.group] = ModelGroup(NO_ID, None)
@@ -113,25 +112,25 @@ def _create_group(stream: StreamDraft, action: a.CreateGroup) -> Fields:
 
 def _set_group_id(
     stream: StreamDraft, group: ModelGroup, action: a.SetGroupId | a.CreateGroup
-) -> Fields:
+) -> Result:
     group.last_id = action.last_id or stream.last_id or NO_ID
     group.entries_read = action.entries_read
     return {"count": 1}
 
 
-def _destroy_group(stream: StreamDraft, _: ModelGroup, action: a.DestroyGroup) -> Fields:
+def _destroy_group(stream: StreamDraft, _: ModelGroup, action: a.DestroyGroup) -> Result:
     del stream.groups[action.group]
     return {"count": 1}
 
 
-def _create_consumer(stream: StreamDraft, group: ModelGroup, action: a.CreateConsumer) -> Fields:
+def _create_consumer(stream: StreamDraft, group: ModelGroup, action: a.CreateConsumer) -> Result:
     if action.consumer in group.consumers:
         return {}
     group.consumers[action.consumer] = stream.now_ms - action.idle_ms
     return {"count": 1}
 
 
-def _delete_consumer(_: StreamDraft, group: ModelGroup, action: a.DeleteConsumer) -> Fields:
+def _delete_consumer(_: StreamDraft, group: ModelGroup, action: a.DeleteConsumer) -> Result:
     removed = group.ids_of(action.consumer)[: action.limit]
     for entry_id in removed:
         del group.pending[entry_id]
@@ -141,7 +140,7 @@ def _delete_consumer(_: StreamDraft, group: ModelGroup, action: a.DeleteConsumer
     return {"count": len(removed), "more": has_more}
 
 
-def _deliver(stream: StreamDraft, group: ModelGroup, action: a.Deliver) -> Fields:
+def _deliver(stream: StreamDraft, group: ModelGroup, action: a.Deliver) -> Result:
     if action.after is None:
         available = stream.ids_after(group.last_id)
     else:
@@ -169,11 +168,11 @@ def _advance(stream: StreamDraft, group: ModelGroup, entry_id: bytes) -> None:
         group.entries_read += 1
 
 
-def _acknowledge(_: StreamDraft, group: ModelGroup, action: a.Acknowledge) -> Fields:
+def _acknowledge(_: StreamDraft, group: ModelGroup, action: a.Acknowledge) -> Result:
     return {"count": sum(group.pending.pop(each, None) is not None for each in action.members)}
 
 
-def _claim(stream: StreamDraft, group: ModelGroup, action: a.Claim) -> Fields:
+def _claim(stream: StreamDraft, group: ModelGroup, action: a.Claim) -> Result:
     group.last_id = max(group.last_id, action.last_id or NO_ID)
     claimed, deleted = [], []
     for entry_id in action.members:
@@ -192,7 +191,7 @@ def _claim(stream: StreamDraft, group: ModelGroup, action: a.Claim) -> Fields:
     return shown | {"count": len(claimed) + len(deleted), "deleted": deleted}
 
 
-def _auto_claim(stream: StreamDraft, group: ModelGroup, action: a.AutoClaim) -> Fields:
+def _auto_claim(stream: StreamDraft, group: ModelGroup, action: a.AutoClaim) -> Result:
     unexamined = [entry_id for entry_id in group.ids_of(None) if entry_id >= action.start]
     chosen: list[bytes] = []
     for entry_id in unexamined[: action.examined_max]:
@@ -205,28 +204,30 @@ def _auto_claim(stream: StreamDraft, group: ModelGroup, action: a.AutoClaim) -> 
     return _claim(stream, group, claim) | {"cursor": min(unexamined, default=None)}
 
 
-def _restore_pending(stream: StreamDraft, group: ModelGroup, action: a.RestorePending) -> Fields:
+def _restore_pending(stream: StreamDraft, group: ModelGroup, action: a.RestorePending) -> Result:
     for entry_id, consumer, idle_ms, deliveries in action.elements:
         group.consumers.setdefault(consumer, stream.now_ms)
         group.pending[entry_id] = ModelPending(consumer, stream.now_ms - idle_ms, deliveries)
     return {"count": len(action.elements)}
 
 
-def _preview(stream: StreamDraft, action: a.Preview) -> Fields:
+def _preview(stream: StreamDraft, action: a.Preview) -> Result:
     trial = deepcopy(stream)
     fields = execute_on_groups(trial, action.write)
     if trial != stream or fields.get("count"):
         return {"updated": 1}
-    return {name: fields[name] for name in fields.keys() & {"unmet", "cursor"}}
+    if "unmet" in fields:
+        return {"unmet": fields["unmet"]}
+    return {"cursor": fields["cursor"]} if "cursor" in fields else {}
 
 
-def _describe_stream(stream: StreamDraft, _: a.DescribeStream) -> Fields:
+def _describe_stream(stream: StreamDraft, _: a.DescribeStream) -> Result:
     first_id = min(stream.entries, default=NO_ID)
     row = [stream.added, stream.max_deleted_id, first_id, len(stream.groups)]
     return {"count": 1, "rows": [row]}
 
 
-def _list_groups(stream: StreamDraft, action: a.ListGroups) -> Fields:
+def _list_groups(stream: StreamDraft, action: a.ListGroups) -> Result:
     def row(name: bytes) -> list[Any]:
         group = stream.groups[name]
         sizes = (len(group.consumers), len(group.pending))
@@ -236,7 +237,7 @@ def _list_groups(stream: StreamDraft, action: a.ListGroups) -> Fields:
     return _listed(map(row, stream.groups), action)
 
 
-def _list_consumers(stream: StreamDraft, group: ModelGroup, action: a.ListConsumers) -> Fields:
+def _list_consumers(stream: StreamDraft, group: ModelGroup, action: a.ListConsumers) -> Result:
     rows = (
         [name, len(group.ids_of(name)), stream.now_ms - seen_ms]
         for name, seen_ms in group.consumers.items()
@@ -244,7 +245,7 @@ def _list_consumers(stream: StreamDraft, group: ModelGroup, action: a.ListConsum
     return _listed(rows, action)
 
 
-def _list_pending(stream: StreamDraft, group: ModelGroup, action: a.ListPending) -> Fields:
+def _list_pending(stream: StreamDraft, group: ModelGroup, action: a.ListPending) -> Result:
     rows = (
         [entry_id, consumer, stream.now_ms - delivered_ms, deliveries]
         for entry_id, (consumer, delivered_ms, deliveries) in group.pending.items()
@@ -256,24 +257,24 @@ def _list_pending(stream: StreamDraft, group: ModelGroup, action: a.ListPending)
 
 def _listed(
     rows: Iterator[list[Any]], action: a.ListGroups | a.ListConsumers | a.ListPending
-) -> Fields:
+) -> Result:
     selected = sorted(row for row in rows if row[0] >= action.start)[: action.limit]
     return {"count": len(selected), "rows": selected}
 
 
-def _count_pending(_stream: StreamDraft, group: ModelGroup, _: a.CountPending) -> Fields:
+def _count_pending(_stream: StreamDraft, group: ModelGroup, _: a.CountPending) -> Result:
     ids = group.ids_of(None)
     return {"count": len(ids), "members": ids[:1] + ids[-1:]}
 
 
-_ON_STREAM: Final[dict[type, Callable[[StreamDraft, Any], Fields]]] = {
+_ON_STREAM: Final[dict[type, Callable[[StreamDraft, Any], Result]]] = {
     a.SetLastId: _set_last_id,
     a.CreateGroup: _create_group,
     a.Preview: _preview,
     a.DescribeStream: _describe_stream,
     a.ListGroups: _list_groups,
 }
-_ON_GROUP: Final[dict[type, Callable[[StreamDraft, ModelGroup, Any], Fields]]] = {
+_ON_GROUP: Final[dict[type, Callable[[StreamDraft, ModelGroup, Any], Result]]] = {
     a.SetGroupId: _set_group_id,
     a.DestroyGroup: _destroy_group,
     a.CreateConsumer: _create_consumer,

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from raftcache.client.requests.maps import Result
 from raftcache.operations import HELD_PREFIX
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store import machine
@@ -26,7 +27,7 @@ from raftcache.store.model.records import Span
 from raftcache.store.state.keyspace import NOTIFICATIONS_VERSION
 from raftcache.store.state.sessions import Sessions
 
-from .model_collections import Fields, ModelCollection, execute
+from .model_collections import ModelCollection, execute
 from .stored_collections import as_model
 
 _AnySet: TypeAlias = c.Set | c.SetExpiring | c.SetWithOptions | c.SetKeepingTtl
@@ -112,10 +113,10 @@ class ModelStore:
         self.flush_revs: list[int] = []
         """The revisions of these flushes."""
         self._flush_of: dict[bytes, int] = {}
-        self.outcomes: dict[tuple[int, int], list[Fields]] = {}
+        self.outcomes: dict[tuple[int, int], list[Result]] = {}
         """The outcomes of the operations on collections in each write, by its session and
         number."""
-        self._outcomes: list[Fields] = []
+        self._outcomes: list[Result] = []
         self._last_mark = 0
         self.version = 1
         self._limits = Sessions().limits
@@ -474,8 +475,8 @@ class ModelStore:
         before = self._collection(key, command.collection_type)
         now_ms = self.time_ms if self.version >= actions.CONSUMER_GROUPS_VERSION else None
         after, outcome = execute(command.collection_type, before, command.action, now_ms)
-        hidden = ("members", "values", "scores") if _is_quiet(command, outcome) else ()
-        self._outcomes.append(outcome | dict.fromkeys(hidden))
+        hidden: Result = {"members": None, "values": None, "scores": None}
+        self._outcomes.append(outcome | hidden if _is_quiet(command, outcome) else outcome)
         return after
 
     def _store(self, key: bytes, value: ModelCollection | None) -> None:
@@ -745,7 +746,7 @@ class ModelStore:
             self._changed = outer
 
 
-def _is_quiet(command: c.Command | c.Operation, outcome: Fields) -> bool:
+def _is_quiet(command: c.Command | c.Operation, outcome: Result) -> bool:
     """Return whether the result of a command leaves out the elements of its outcome."""
     return getattr(command, "quiet", False) and not outcome.keys().isdisjoint(("members", "values"))
 

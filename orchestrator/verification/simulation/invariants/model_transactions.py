@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
 from raftcache import limits
+from raftcache.client.requests.maps import Result
 from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.operations import HELD_PREFIX, REDIS_PREFIXES
 from raftcache.raft.types import Entry, EntryKind
@@ -19,7 +20,6 @@ from raftcache.store.model import commands as c
 from raftcache.store.model.records import Record
 from raftcache.store.state.keyspace import NOTIFICATIONS_VERSION
 
-from .model_collections import Fields
 from .model_store import ModelStore, ModelValue, RefusedError, Value
 
 READERS_MAX: Final = 8
@@ -56,7 +56,7 @@ class ModelTransaction(ModelStore):
         written = {event[2] for event in self.events}
         return {key for key in written | self.retimed if not key.startswith(CHANNELS_PREFIX)}
 
-    def execute(self, chunk: c.TransactionChunk, store: ModelStore) -> list[Fields]:
+    def execute(self, chunk: c.TransactionChunk, store: ModelStore) -> list[Result]:
         """Execute a chunk, and return the outcomes of its operations on collections."""
         # Unacknowledged pops are outside the databases, but a flush drops them.
         held = {key for key in store.keys.keys() - self.changed if key.startswith(HELD_PREFIX)}

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from raftcache.client.requests.maps import Result
+
 from ...generator import Fields
 from ..invariants.model_collections import ModelCollection, execute
 from ..invariants.model_store import ModelStore
@@ -42,5 +44,5 @@ def _outcomes_in(reply: Fields) -> Iterator[Fields]:
         yield from _outcomes_in(result)
 
 
-def _has(reply: Fields, outcome: Fields) -> bool:
+def _has(reply: Fields, outcome: Result) -> bool:
     return all(reply[name] == value for name, value in (_UNSET | outcome).items())

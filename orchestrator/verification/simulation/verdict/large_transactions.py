@@ -6,6 +6,7 @@ from typing import NamedTuple
 import msgspec
 
 from raftcache import limits
+from raftcache.client.requests.maps import Operation, Result
 
 from ...generator import Fields
 from ..cluster import SimulatedCluster
@@ -19,8 +20,8 @@ class Read(NamedTuple):
     """The reads of one request, after ``chunks`` chunks of their transaction."""
 
     chunks: int
-    operations: list[Fields]
-    results: list[Fields]
+    operations: list[Operation]
+    results: list[Result]
 
 
 class Attempt(msgspec.Struct):
@@ -65,9 +66,10 @@ def check_attempts(model: ModelWithTransactions, attempts: Iterable[Attempt]) ->
                 _check_read(transaction.states[read.chunks], operation, result)
 
 
-def _check_read(keys: dict[bytes, ModelValue], operation: Fields, result: Fields) -> None:
+def _check_read(keys: dict[bytes, ModelValue], operation: Operation, result: Result) -> None:
     prefix = operation.get("prefix") or operation["key"]
     values = {key: keys[key].value for key in sorted(keys) if key.startswith(prefix)}
+    found: object
     expected: object
     if operation.get("count_only"):
         found, expected = result["count"], len(values)

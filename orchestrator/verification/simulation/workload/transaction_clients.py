@@ -4,7 +4,7 @@ A transaction writes or only reads, and is committed, aborted or abandoned. Each
 retried at any node until it has a result.
 """
 
-from collections.abc import Generator
+from collections.abc import Generator, Mapping
 from typing import Final, TypeAlias
 
 from ...generator import Fields
@@ -138,6 +138,6 @@ class TransactionClient(SimulatedClient):
     def _step(self, step: str) -> Fields:
         return {"op": "redis_transaction", "step": step, "transaction": self._transaction}
 
-    def _numbered(self, request: Fields) -> Fields:
+    def _numbered(self, request: Mapping[str, object]) -> Fields:
         self._seq += 1
-        return request | {"session": self._session, "seq": self._seq, "ack": self._seq - 1}
+        return {**request, "session": self._session, "seq": self._seq, "ack": self._seq - 1}
