@@ -2,10 +2,11 @@
 
 import json
 from contextlib import closing
+from enum import Flag, auto
 
 import pytest
 
-from orchestrator.admin.data.redis_copy.optional_commands import WITHOUT_CHECK, Check, Procedure
+from orchestrator.admin.data.redis_copy.optional_commands import Check
 from orchestrator.admin.data.redis_copy.server import RedisServer
 from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.waiting import wait_until
@@ -13,6 +14,45 @@ from tests.support.waiting import wait_until
 from .servers import problems, running_redis
 
 pytestmark = pytest.mark.processes
+
+
+class Procedure(Flag):
+    """What the user has asked for."""
+
+    DRY_RUN = auto()
+    IMPORT = auto()
+    EXPORT = auto()
+
+
+READING = Procedure.DRY_RUN | Procedure.IMPORT
+ALL = READING | Procedure.EXPORT
+PROCEDURES = {
+    Check.CLUSTER: ALL,
+    Check.ROLE: ALL,
+    Check.REPLICATION: READING,
+    Check.DATABASES: READING,
+    Check.FUNCTIONS: READING,
+    Check.FIELD_TTLS: READING,
+    Check.STREAMS: ALL,
+    Check.GROUPS: ALL,
+    Check.EVICTIONS: Procedure.EXPORT,
+    Check.COMMANDS_IN_USE: Procedure.DRY_RUN,
+    Check.CALL_SIZES: Procedure.DRY_RUN,
+    Check.EVICTION_POLICY: Procedure.DRY_RUN,
+    Check.PAST_EVICTIONS: Procedure.DRY_RUN,
+    Check.NOTIFICATIONS: Procedure.DRY_RUN,
+}
+"""The procedures that make each check."""
+
+WITHOUT_CHECK = (
+    "DBSIZE",  # Measures the progress.
+    "INFO cluster",  # Confirms the mode in INFO server.
+    "INFO memory",  # Makes FUNCTION LIST unnecessary, and lets staging keys expire.
+    "INFO persistence",  # A server that is loading also refuses all reads.
+    "MEMORY USAGE",  # Allows larger reads.
+    "PING",  # Reopens an idle connection.
+)
+"""Other uses of optional commands, in which a refusal leaves nothing unknown."""
 
 OPTIONAL = sorted({*WITHOUT_CHECK, *(command for check in Check for command in check.commands)})
 REQUIRED = {
@@ -61,7 +101,7 @@ def renamed(*commands):
 
 @pytest.mark.parametrize(
     ("check", "procedure"),
-    [(check, procedure) for check in Check for procedure in check.procedures],
+    [(check, procedure) for check in Check for procedure in PROCEDURES[check]],
     ids=lambda value: value.name,
 )
 def test_result_says_what_is_unknown(shell, source, tmp_path, check, procedure):
