@@ -36,5 +36,5 @@ class Closeable(NotCopyable):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Close the cluster."""
+        """Close the object."""
         self.close()

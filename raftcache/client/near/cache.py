@@ -266,7 +266,7 @@ class AsyncNearCache(NearCacheBase["AsyncClient[V]", V], AsyncWriteCommands[V]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Close the cluster."""
+        """Close the near cache."""
         self.close()
 
 
