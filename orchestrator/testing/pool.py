@@ -89,11 +89,8 @@ def _settings(shape: Shape, settings: Any) -> str:
     if isinstance(cache, Mapping) and "never_evict" not in cache:
         asked["cache"] = {**_JOB_SETTINGS, **cache}
     for name, value in settings.items():
-        if (
-            name == "gateway"
-            and isinstance(value, Mapping)
-            and list(value) == ["large_transactions"]
-        ):
+        names = list(value) if isinstance(value, Mapping) else []
+        if name == "gateway" and names == ["large_transactions"]:
             asked[name] = {**value, "redis": "auto"}
         elif name == "limits" and isinstance(value, Mapping):
             asked[name] = {"clients": CLIENTS, **value}

@@ -23,7 +23,7 @@ from raftcache.monitoring.health.observations import (
     state_of,
 )
 from raftcache.monitoring.health.verdict import assess
-from raftcache.status import Status
+from raftcache.status import Status, statuses_of
 
 from .incidents import Incidents
 from .logs import failure_of
@@ -93,11 +93,11 @@ class LastHour:
             replies = await asyncio.gather(*map(self._context.status_of, nodes))
             by_node = {node.id: reply for node, reply in zip(nodes, replies, strict=True)}
             self.add(at_ms, by_node)
-            await self._incidents.on_sample(_statuses_in(by_node))
+            await self._incidents.on_sample(statuses_of(by_node))
 
     def add(self, at_ms: float, replies: Mapping[str, Mapping[str, Any] | None]) -> None:
         """Add a sample from each node's ``status`` reply, which is None for a silent node."""
-        statuses = _statuses_in(replies)
+        statuses = statuses_of(replies)
         absent = self._states_of_absent(at_ms, list(replies), statuses)
         nodes = [Observation(name, state_of(status), status) for name, status in statuses.items()]
         nodes += [Observation(name, state) for name, state in absent.items()]
@@ -130,7 +130,3 @@ class LastHour:
             if node.id in found and (failure := failure_of(node, states[node.id].state)):
                 found[node.id] = failure
         return found
-
-
-def _statuses_in(replies: Mapping[str, Mapping[str, Any] | None]) -> dict[str, Status]:
-    return {name: Status.of(reply) for name, reply in replies.items() if reply is not None}

@@ -170,9 +170,8 @@ def settle_members(faults: FaultInjector) -> None:
         lambda: is_quiet(cluster) and present() >= set(cluster.checks.configuration.everyone()),
         within_ms=SETTLE_MS,
     )
-    for name in sorted(
-        set(cluster.names) - set(map(name_of, cluster.checks.configuration.everyone()))
-    ):
+    members = set(map(name_of, cluster.checks.configuration.everyone()))
+    for name in sorted(set(cluster.names) - members):
         cluster.retire(name)
 
 

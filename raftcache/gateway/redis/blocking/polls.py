@@ -62,10 +62,8 @@ class Polls:
         return int.from_bytes(entry_id, "big") <= self._positions.length_of((key, group))
 
     def _note_position(self, delivery: Operation, result: Result) -> None:
-        entry_id = (
-            result.get("cursor") if result.get("remaining") else result.get("last_id")
-        ) or b""
-        self._positions.remember(group_of(delivery), int.from_bytes(entry_id, "big"))
+        entry_id = result.get("cursor") if result.get("remaining") else result.get("last_id")
+        self._positions.remember(group_of(delivery), int.from_bytes(entry_id or b"", "big"))
 
     def shared_plan(self, plan: Plan) -> Plan | None:
         """Return a plan for the pipeline, if a poll needs no preview and has a small reply."""

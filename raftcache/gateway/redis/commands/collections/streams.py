@@ -27,10 +27,11 @@ from raftcache.gateway.redis.commands.waits import BlockingRead
 from raftcache.gateway.redis.resp.replies import NULL_ARRAY, NestedMap, Reply, ReplyError
 from raftcache.limits import STREAM_ENTRY_EXTRA_BYTES
 from raftcache.store.collections.actions import AddEntry, Members, Remove, Slice
-from raftcache.store.collections.streams import pack_id, unpack_id
+from raftcache.store.collections.streams import unpack_id
 
 from .plans import count, error_if_found, reading, size, writing
 from .stream_arguments import (
+    FIRST_ID,
     WriteOptions,
     by_id,
     entry_id,
@@ -44,7 +45,6 @@ _ADD_ERRORS: Final = {
     " item",
     "ids_exhausted": "ERR The stream has exhausted the last possible ID, unable to add more items",
 }
-_FIRST_ID: Final = pack_id(0, 0)
 _NO_ENTRIES: Final = Slice(Members(), limit=0)
 
 _pack_fields: Final = msgspec.msgpack.Encoder().encode
@@ -151,7 +151,7 @@ def _blocking_read(database: Database, arguments: Arguments) -> BlockingRead | N
 
     def plans_after(results: Results) -> list[Plan]:
         return [
-            _reading_after(database, [name], [start or result.get("last_id") or _FIRST_ID], limit)
+            _reading_after(database, [name], [start or result.get("last_id") or FIRST_ID], limit)
             for name, start, result in zip(names, starts, results, strict=True)
         ]
 
