@@ -4,7 +4,7 @@ import enum
 import importlib
 import inspect
 from inspect import Parameter, Signature
-from typing import Any
+from typing import Any, Union, get_origin
 
 MODULES = [
     "raftcache",
@@ -77,6 +77,8 @@ def _describe_member(member: Any) -> Any:
         member = member.value
     if isinstance(member, bool | int | str):
         return {"value": member}
+    if get_origin(member) is Union:  # Before Python 3.14, a union only seemed to be callable.
+        return "(*args, **kwargs)"
     if not callable(member):
         return None
     try:

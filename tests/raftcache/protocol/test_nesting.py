@@ -1,6 +1,8 @@
 """A deeply nested document in any field of any request is a bad request."""
 
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import msgspec
 import pytest
@@ -35,14 +37,26 @@ def errors_of(codec, fields, depth):
     return errors
 
 
-@pytest.mark.parametrize("codec", NESTINGS, ids=["json", "msgpack"])
-def test_every_field_refuses_deep_nesting(codec):
-    assert len(WIRES) > 15
-    for wire in WIRES:
-        for field in (*wire.__struct_encode_fields__, "op", "unknown"):
-            fields = {"op": wire.__struct_config__.tag, field: MARK}
+@pytest.fixture
+def small_stack():
+    """A thread. Since Python 3.14, only the size of the stack limits the depth of a decoder."""
+    usual = threading.stack_size(512 * 1024)
+    with ThreadPoolExecutor(1) as thread:
+        yield thread
+    threading.stack_size(usual)
 
-            assert errors_of(codec, fields, 20_000) == {"bad_request"}, fields
+
+@pytest.mark.parametrize("codec", NESTINGS, ids=["json", "msgpack"])
+def test_every_field_refuses_deep_nesting(codec, small_stack):
+    def check_all_fields():
+        for wire in WIRES:
+            for field in (*wire.__struct_encode_fields__, "op", "unknown"):
+                fields = {"op": wire.__struct_config__.tag, field: MARK}
+
+                assert errors_of(codec, fields, 20_000) == {"bad_request"}, fields
+
+    assert len(WIRES) > 15
+    small_stack.submit(check_all_fields).result()
 
 
 @pytest.mark.parametrize("codec", NESTINGS, ids=["json", "msgpack"])

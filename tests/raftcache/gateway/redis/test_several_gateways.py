@@ -15,7 +15,7 @@ from raftcache.gateway.redis.scripts import cache as sources
 from raftcache.gateway.redis.scripts import state_exchange
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Store
-from tests.support.lua import needs_lua
+from tests.support.lua import needs_lua, require_lua
 from tests.support.memory_node import MemoryNode
 from tests.support.nodes import Nodes
 from tests.support.redis_gateway import RedisGateway
@@ -57,6 +57,7 @@ def in_transaction(client, cursor):
 
 
 def in_script(client, cursor):
+    require_lua()
     cursor, names = client.eval("return redis.call('scan', ARGV[1], 'count', 2)", 0, cursor)
     return int(cursor), names
 

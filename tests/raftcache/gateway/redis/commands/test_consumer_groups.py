@@ -4,6 +4,7 @@ import pytest
 import redis
 
 from raftcache.store.collections.actions import ELEMENTS_MAX, NAME_BYTES_MAX, ListPending
+from tests.support.lua import require_lua
 from tests.support.redis_cluster import is_write, run, send
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -20,6 +21,7 @@ def in_multi(r, *command):
 
 
 def in_script(r, *command):
+    require_lua()
     return r.eval(CALL, 0, *command)
 
 
