@@ -398,10 +398,11 @@ class AsyncNamespace(NamespaceBase[V], AsyncClient[V]):
     connections, the session and the listeners of its client.
     """
 
+    _client: AsyncClient[Any]
+
     async def session(self, *, timeout: Seconds | None = None) -> Session:
         """Return the session of the client; open one if there is none."""
-        session: Session = await self._client.session(timeout=timeout)
-        return session
+        return await self._client.session(timeout=timeout)
 
     async def close(self) -> None:
         """End the watches of this view. The connections stay open, and the view remains usable."""

@@ -326,10 +326,11 @@ class Namespace(NamespaceBase[V], Client[V]):
     connections, the session and the listeners of its client.
     """
 
+    _client: Client[Any]
+
     def session(self, *, timeout: Seconds | None = None) -> Session:
         """Return the session of the client; open one if there is none."""
-        session: Session = self._client.session(timeout=timeout)
-        return session
+        return self._client.session(timeout=timeout)
 
     def close(self) -> None:
         """End the watches of this view. The connections stay open, and the view remains usable."""

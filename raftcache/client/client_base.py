@@ -3,7 +3,7 @@
 # ruff: noqa: SLF001 - the root is a client, too
 
 import weakref
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
@@ -74,6 +74,12 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     """The beginning of all keys, in a namespace."""
     _near_background: Any = None
     """The threads that its near caches share."""
+
+    # Each client defines these methods. The first three are coroutines in the asyncio client.
+    _perform: Callable[..., Any]
+    _run: Callable[..., Any]
+    _await_change: Callable[..., Any]
+    _watch: Callable[..., Any]
 
     def __init__(
         self,
@@ -151,7 +157,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         self._root._listeners.remove(listener)
 
     @property
-    def _root(self) -> Any:
+    def _root(self) -> "ClientBase[Any]":
         """The client that owns the connections and the session, and adds no prefix to keys."""
         return self
 
