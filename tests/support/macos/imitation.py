@@ -41,6 +41,8 @@ PROC_FOR_PSUTIL = "/dev/../proc"
 SOCKET_PATH_BYTES = 103
 DEFAULT_OPEN_FILES = 256
 WINDOW_BYTES = 65_535
+PAIR_BUFFER_BYTES = 8_192
+SLEPT_SECONDS = 86_400
 
 F_FULLFSYNC = 51
 LOCAL_PEERPID = (0, 2)
@@ -74,6 +76,7 @@ def install():
     for module, names in MISSING.items():
         for name in names:
             vars(module).pop(name, None)
+    imitate_clocks()
     imitate_libc()
     imitate_files()
     imitate_limits()
@@ -101,6 +104,13 @@ def replaces(owner, *names):
 
 def failure(number):
     return OSError(number, os.strerror(number))
+
+
+def imitate_clocks():
+    @replaces(time, "clock_gettime")
+    def read_clock(original, clock):
+        """Unlike ``time.monotonic``, CLOCK_MONOTONIC includes the time that a Mac has slept."""
+        return original(clock) + (SLEPT_SECONDS if clock == time.CLOCK_MONOTONIC else 0)
 
 
 def imitate_libc():
@@ -162,6 +172,13 @@ def imitate_limits():
         if kind in {resource.RLIMIT_DATA, resource.RLIMIT_AS}:
             raise ValueError("current limit exceeds maximum limit")
         original(kind, limits)
+
+    @replaces(socket, "socketpair")
+    def with_small_buffers(original, *arguments):
+        pair = original(*arguments)
+        for end in pair:  # Linux doubles the value.
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, PAIR_BUFFER_BYTES // 2)
+        return pair
 
 
 def imitate_socket_paths():
