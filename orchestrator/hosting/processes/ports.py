@@ -5,7 +5,7 @@ import socket
 from collections.abc import Iterable
 from pathlib import Path
 
-from raftcache.common.system.port_users import pid_at_port, this_user_listens_at
+from raftcache.common.system.port_users import conflicting_hosts, pid_at_port, this_user_listens_at
 from raftcache.common.system.working_folders import folder_of
 
 from ..config.spec import PORT_BAND, PORTS_REFUSED_BY_BROWSERS
@@ -19,6 +19,10 @@ AUTO_STEP = 400
 
 def is_free(host: str, port: int) -> bool:
     """Return whether a node could listen on this port now."""
+    return all(_can_bind(address, port) for address in conflicting_hosts(host))
+
+
+def _can_bind(host: str, port: int) -> bool:
     with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
         # As in libzmq: a port with connections in TIME_WAIT is free.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -8,6 +8,9 @@ import fcntl
 import os
 import sys
 
+NOT_SUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP)
+"""These are one number on Linux, and two numbers on macOS."""
+
 
 def sync_data(handle: int) -> None:
     """Return once the bytes and the length of a file are on stable storage."""
@@ -31,7 +34,7 @@ def _flush_drive(handle: int) -> None:
         try:
             fcntl.fcntl(handle, fcntl.F_FULLFSYNC)
         except OSError as error:
-            if error.errno not in {errno.ENOTSUP, errno.EINVAL, errno.ENOTTY}:
+            if error.errno not in {*NOT_SUPPORTED, errno.EINVAL, errno.ENOTTY}:
                 raise
         else:
             return

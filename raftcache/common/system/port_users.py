@@ -13,6 +13,16 @@ if TYPE_CHECKING:
 
 _LISTEN = "LISTEN"
 _LISTEN_IN_PROC = "0A"
+_ALL_ADDRESSES = ""
+
+
+def conflicting_hosts(host: str) -> list[str]:
+    """Return the addresses to bind in order to find out whether a port of ``host`` is in use.
+
+    macOS lets a socket bind one address although another program listens on all addresses. That
+    program would lose its clients.
+    """
+    return [host] if sys.platform == "linux" else [host, _ALL_ADDRESSES]
 
 
 def listening_ports(pid: int) -> list[int]:

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import psutil
 import pytest
 
+from orchestrator.hosting.processes.ports import is_free
 from orchestrator.hosting.processes.runs import PID_FILE, check_listener
 from raftcache.common.system import disk, tcp_state
 from raftcache.common.system.host import kernel_boot_id
@@ -56,6 +57,18 @@ def test_an_unknown_listener_is_accepted_only_in_its_own_folder(tmp_path, monkey
         assert not check_listener(connection, tmp_path)
         monkeypatch.chdir(tmp_path)
         assert check_listener(connection, tmp_path)
+
+
+@pytest.mark.parametrize("listener", ["127.0.0.1", "", None])
+def test_a_port_is_not_taken_from_a_listener_on_all_addresses(listener, monkeypatch):
+    def bind(_socket, address):
+        """With SO_REUSEADDR, macOS refuses only the very same address."""
+        if address == (listener, 7479):
+            raise failure(errno.EADDRINUSE)
+
+    monkeypatch.setattr(socket.socket, "bind", bind)
+
+    assert is_free("127.0.0.1", 7479) == (listener is None)
 
 
 @pytest.mark.parametrize("keeps_path", [False, True])
