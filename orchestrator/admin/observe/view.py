@@ -47,6 +47,7 @@ class ProcessView(msgspec.Struct, frozen=True):
     resident_bytes: int | None = None
     supervisor: str | None = None
     damaged: bool = False
+    lost_state: bool = False
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,6 +72,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """False for a learner."""
     damaged: bool = False
     """Whether its process has ended because it can't use its data."""
+    lost_state: bool = False
+    """Whether it is down, and its folder is known to hold no state."""
 
     @property
     def has_process(self) -> bool:
@@ -90,9 +93,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
             state = DAMAGED
         elif state == "crashed" and self.supervisor == "BACKOFF":  # It will be started again.
             state = CRASHING
-        return Observation(
-            self.name, state, None if self.status is None else self.reported, self.voter
-        )
+        status = None if self.status is None else self.reported
+        return Observation(self.name, state, status, self.voter, self.lost_state)
 
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
@@ -272,5 +274,6 @@ def _node_view(node: NodeRecord, process: ProcessView, reply: Reply | None) -> N
         supervisor=process.supervisor,
         status=reply,
         damaged=process.damaged,
+        lost_state=process.lost_state,
         voter=node.voter and role != "removed",
     )

@@ -46,6 +46,15 @@ def has_files(folder: Path) -> bool:
     return any(path.is_symlink() or not path.is_dir() for path in folder.rglob("*"))
 
 
+def lacks_identity(folder: Path) -> bool:
+    """Return whether a node's identity is certainly missing, without which it can't vote."""
+    try:
+        (folder / IDENTITY_NAME).stat()
+    except OSError as error:
+        return error.errno == errno.ENOENT
+    return False
+
+
 def data_files(folder: Path) -> list[Path]:
     """Return a node's files. Its identity is first, because no node starts with only the rest."""
     files = [path for path in folder.iterdir() if path.is_file()] if folder.is_dir() else []

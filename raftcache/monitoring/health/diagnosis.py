@@ -210,7 +210,7 @@ class Diagnosis:
             return "had its data only in memory", "had their data only in memory"
         # The vote of a replaced node passes to its new incarnation only while there is a leader.
         awaits_vote = node.reported.joins and node.id in self.voters.everyone and not self._claim
-        if is_joining or awaits_vote:
+        if is_joining or awaits_vote or node.lost_state:
             return "lost its state", "lost their state"
         return None
 

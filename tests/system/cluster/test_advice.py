@@ -192,10 +192,12 @@ def test_the_snapshot_of_one_node_is_combined_with_the_log_of_another(operator):
 
 def test_data_that_is_only_in_the_memory_of_the_last_node_is_recovered(operator):
     operator.cluster.kill("n1,n2")
-    for name in ("n1", "n2", "n3"):
+    for name, command in (("n1", "start n2"), ("n2", "recover"), ("n3", "recover")):
         shutil.rmtree(operator.paths.data(name))
+        assert operator.advice("status") == f"bin/cluster {command}"
 
     assert operator.advice("start", code=75) == "bin/cluster recover"
+    operator.cluster.kill("n1")  # The start has not given it a state.
     operator.follow("recover")
 
     operator.assert_repaired()
