@@ -16,6 +16,7 @@ _OTHER_PYTHON: Final = (
 )
 NO_LUA: Final = (
     "Lua scripts can't run, because the Python package lupa is not installed."
+    " Celery and other job libraries need them."
     f" Run `{_PIP} install lupa`, which may need a C compiler, and restart the gateway."
     f" Without a compiler, {_OTHER_PYTHON}"
 )
