@@ -14,6 +14,7 @@ import pytest
 from orchestrator.hosting.config.spec import PORT_BAND
 from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.effort import scaled
+from tests.support.lua import needs_lua
 from tests.support.macos import make_macos_python
 from tests.support.pages import PAGES, Block, blocks, files, steps
 from tests.support.paths import ROOT
@@ -156,6 +157,7 @@ def test_the_commands_of_the_readme_work_in_imitated_macos(tmp_path: Path, base_
     follow_all(ROOT / "README.md", Reader(tmp_path, base_port, installed=programs))
 
 
+@needs_lua
 def test_the_celery_example_of_the_readme_gets_all_results(tmp_path: Path, base_port: int) -> None:
     [example] = [block.text for block in blocks(ROOT / "README.md") if "shop.py" in block.text]
     clean_up = "trap 'kill $! || true; bin/cluster down' EXIT"

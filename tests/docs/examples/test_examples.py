@@ -9,6 +9,7 @@ import pytest
 from orchestrator.testing import RaftCluster
 from raftcache.client import Client
 from raftcache.client.recipes import Election
+from tests.support.lua import needs_lua
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
@@ -164,6 +165,7 @@ def test_cached_function_is_computed_by_only_one_worker(
     assert sum(len(lines) for lines in printed) == 4, "only one prints that it computes"
 
 
+@needs_lua
 def test_the_worker_of_celery_goes_on_after_a_failover(
     raft_cluster: RaftCluster, start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
