@@ -5,6 +5,8 @@ import resource
 
 import msgspec
 
+from raftcache.common.system.resources import raise_file_limit
+
 from .settings import Settings, SettingsError
 
 OWN_FILE_DESCRIPTORS = 300
@@ -15,7 +17,7 @@ _log = logging.getLogger("raftcache.gateway")
 
 def within_file_limit(settings: Settings) -> Settings:
     """Raise the limit of open files. If that is not enough, admit fewer connections."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = _files_needed(settings)
     while hard != resource.RLIM_INFINITY and _files_needed(settings) > hard:
         if settings.connections == 1:
@@ -25,8 +27,7 @@ def within_file_limit(settings: Settings) -> Settings:
     if (needed := _files_needed(settings)) < wanted:
         message = "only %d connections are admitted: limits.clients needs `ulimit -Hn %d`"
         _log.warning(message, settings.connections, wanted)
-    if soft != resource.RLIM_INFINITY and soft < needed:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard))
+    raise_file_limit(needed)
     return settings
 
 

@@ -12,6 +12,7 @@ import msgspec
 
 from raftcache.client.discovery import ENDPOINTS_VARIABLE as ENDPOINTS
 from raftcache.common.process.environment import read_variable
+from raftcache.common.system.resources import raise_file_limit
 
 from ...display import counted
 from ...errors import UsageError
@@ -33,6 +34,9 @@ from ..command import CommandCall, argument, command, number
 from ..console import Console
 from ..temporary_warning import warn_of_open_temporary_cluster
 
+_OWN_FILES = 256
+_FILES_PER_CONNECTION = 3
+"""The TCP socket, and libzmq's signal, which is a pair of sockets on macOS."""
 IN_FLIGHT_MAX = 100_000
 PROCESSES_MAX = 256
 _GENERATOR_BUSY = 0.9
@@ -110,6 +114,7 @@ def run_bench(call: CommandCall) -> None:
         times = PROFILE_TIMES
     if options.seconds:
         times = Times(warm_up=0.5, cluster=options.seconds, floor=options.seconds / 2)
+    raise_file_limit(_OWN_FILES + _FILES_PER_CONNECTION * max(load.clients for load in loads))
     _warn_if_temporary(call, loads)
     progress = _Progress(console, len(loads))
     rows: list[Row] = []

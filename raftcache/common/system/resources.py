@@ -16,6 +16,15 @@ def lower_limit(kind: int, most: int) -> None:
         resource.setrlimit(kind, (most, most))
 
 
+def raise_file_limit(wanted: int) -> None:
+    """Raise the limit of open files, at most to the hard limit. macOS begins with only 256."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if hard != resource.RLIM_INFINITY:
+        wanted = min(wanted, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+
+
 def limit_memory(most_bytes: int) -> None:
     """Limit the memory of this process, on Linux.
 

@@ -101,6 +101,7 @@ def test_gateways_and_commands_work(mac, base_port):
         assert client.eval("return redis.call('RPUSH', KEYS[1], 'job')", 1, "list") == 1
         assert client.blpop("list") == (b"list", b"job")
     mac.run("python", "-c", "import raftcache; raftcache.Client.local().close()")
+    mac.run("raftcache", "bench", "--clients=300", "--mix=get", "--seconds=1")  # over 256 files
     assert end_lock(mac, signal.SIGTERM) == 128 + signal.SIGTERM
     assert end_lock(mac, signal.SIGKILL) == -signal.SIGKILL
 
