@@ -10,6 +10,7 @@ import pytest
 from orchestrator import progress
 from orchestrator.admin import access
 from orchestrator.admin.observe import start_progress
+from orchestrator.admin.observe.probe import Prober
 from orchestrator.admin.observe.start_progress import StartProgress
 from orchestrator.admin.observe.view import ClusterView
 from orchestrator.errors import TryAgain
@@ -196,7 +197,7 @@ def test_other_nodes_may_hear_of_the_leader_a_little_later(
     views = itertools.chain([early, early], itertools.repeat(early if stays_behind else late))
     monkeypatch.setattr(readiness, "observe", lambda *_: next(views))
     monkeypatch.setattr(readiness, "OTHERS_SECONDS", wait_s)
-    monkeypatch.setattr(readiness, "endpoints", lambda _: [])
+    monkeypatch.setattr(readiness, "prober_of", lambda *_: Prober({}))
     paths = Paths(tmp_path / "cluster.yaml", tmp_path)
 
     found = readiness.await_ready(paths, None, seconds=SECONDS, names=["n1"])
