@@ -146,7 +146,7 @@ def start_static(mode: str) -> Checks:
 
 
 def finish_static(checks: Checks) -> list[str]:
-    """Print the results of those checks; return the names of those that failed."""
+    """Print the results of the static checks; return the names of the failed checks."""
     failed = []
     for name, (process, output) in checks.items():
         with output:

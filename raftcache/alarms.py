@@ -226,6 +226,6 @@ def trusted_keys_differ(others: Sequence[str]) -> str:
     """Return the alarm for a node that trusts other credentials than these nodes."""
     return _alarm(
         Alarm.TRUSTED_KEYS_DIFFER,
-        f"the credentials differ from the credentials of {', '.join(others)}. Copy the newest"
+        f"this node trusts other credentials than {', '.join(others)}. Copy the newest"
         " trusted.json to all nodes",
     )

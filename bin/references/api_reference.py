@@ -155,7 +155,7 @@ def _constant(name: str) -> list[str]:
 
 
 def _members(kind: type) -> dict[str, Member]:
-    """Return the public members of a class, with those that it inherits from private classes."""
+    """Return the public members of a class, also the members inherited from private classes."""
     documented = {
         ancestor
         for base in kind.__mro__[1:]

@@ -112,7 +112,7 @@ def _own_actions(parser: argparse.ArgumentParser) -> list[argparse.Action]:
 
 
 def _rows_of_arguments(actions: list[argparse.Action]) -> list[str]:
-    """Return a row for each argument, and one for all those that the table of settings explains."""
+    """Return a row for each argument, but one row for all arguments in the table of settings."""
     settings = configuration()
     rows = []
     flags = []

@@ -88,7 +88,7 @@ def lacks_leader(texts: Iterable[str], candidates: Candidates) -> bool:
 
 
 def split_selectors(text: str) -> list[str]:
-    """Split a list such as ``n1,random(2)`` at its commas, except those in parentheses."""
+    """Split a list such as ``n1,random(2)`` at the commas outside parentheses."""
     return [part.strip() for part in re.split(r",(?![^(]*\))", text)]
 
 

@@ -119,7 +119,7 @@ class RaftCluster:
 
     @property
     def leader(self) -> str:
-        """The leader. Waits for an election, or raises TryAgain at once without a quorum."""
+        """The leader. Waits until a node leads; raises TryAgain at once if no node can lead."""
         leader = self._wait("leader").leader
         assert leader is not None, "a wait for a leader ends with one"
         return leader
@@ -138,7 +138,7 @@ class RaftCluster:
         """Wait until there is a leader and all nodes have caught up.
 
         Raises:
-            TryAgain: the timeout passed, or no leader can be elected.
+            TryAgain: the timeout passed. Raised at once if no leader can be elected.
         """
         self._wait("ready")
 

@@ -132,7 +132,7 @@ class Library(NamedTuple):
     awaited_suffix: bytes = b""
     """Workers block on a sorted set with this suffix, instead of on the keys with the jobs."""
     awaiting_suffixes: tuple[bytes, ...] = ()
-    """The suffixes of those keys with the jobs, beginning with the main list."""
+    """The suffixes of the keys with the jobs, beginning with the main list."""
     polled_suffix: bytes = b""
     """Workers poll instead of blocking. Each of their lists has a key with this suffix."""
 

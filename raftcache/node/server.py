@@ -425,7 +425,7 @@ class Server(NodeContext):
         return self._restore_check.alarms
 
     def _check_deadlines(self) -> None:
-        """Retry the requests that wait, and reply to those whose deadline has passed."""
+        """Retry the requests that wait, and reply to requests whose deadline has passed."""
         self.refresh_header()
         self.router.retry_waiting()
         self.router.expire(self.now_ms)

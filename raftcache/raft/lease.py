@@ -17,8 +17,7 @@ from .types import Role, ServerId
 LEASE_US = 20_000
 """How long a promise lasts. It is no setting, because a server that has restarted must know it."""
 USABLE_US = 16_000
-"""How long the leader relies on the lease. So the clock of a voter may run 25 % faster than its
-own."""
+"""How long the leader relies on a promise. So a voter's clock may run 25 % faster than its own."""
 RENEW_US = USABLE_US // 2
 """A read starts the next round if less than this is left."""
 

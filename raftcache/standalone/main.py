@@ -23,7 +23,7 @@ from raftcache.transport.peer_connection import Resolver
 HUNG_SECONDS: Final = 30.0
 """Longer than the longest step without a check: reading the log at the start."""
 _PRIORITIES: Final = ((logging.ERROR, 3), (logging.WARNING, 4), (logging.INFO, 6))
-"""The priority of syslog for each level and those above it."""
+"""The priority of syslog for each level and the levels above it."""
 
 _log = logging.getLogger("raftcache.node")
 

@@ -190,7 +190,7 @@ class ConnectionRate:
     def __init__(self, overflow: OverflowSocket) -> None:
         self._overflow = overflow
         self._closed = self._rejected = 0
-        """The connections that the overflow socket has closed, and those that were rejected."""
+        """The connections that the overflow socket has closed, and the rejected connections."""
         self._due = 0.0
         self._is_exceeded = False
         self._thread: Thread | None = None

@@ -13,7 +13,7 @@ from raftcache.protocol.fault_rules import CLIENTS, FaultRule
 KINDS = ("PreVote", "TimeoutNow", "AppendEntries")
 """Faults name only the first two kinds."""
 EVERYBODY = ["n1", "n2", "n3", "n4", "n5", CLIENTS]
-"""Those that are or may become an end of a link."""
+"""The names that are or may become an end of a link."""
 
 
 class Drawn(NamedTuple):

@@ -29,7 +29,7 @@ class _Phase(NamedTuple):
 
     name: str
     done: int
-    """A number that rises while the start advances."""
+    """A number that rises while the phase advances."""
     words: str
 
 

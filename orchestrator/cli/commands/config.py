@@ -28,8 +28,8 @@ def recognise(path: Path) -> Literal["spec", "history"]:
     """Return whether a file is a cluster.yaml or a recorded history.
 
     Raises:
-        BadConfiguration: the file belongs to a node, or is not text. The message says what reads
-            it.
+        BadConfiguration: the file is a snapshot, belongs to a node, or is not text. The message
+            says what reads it.
     """
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)

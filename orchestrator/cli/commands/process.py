@@ -32,7 +32,7 @@ from ..console import Console
 from ..differences import describe_comparison, list_processes
 from ..status_table import view_as_json
 
-_NONE_IS_DOWN = "nothing to do: none of these nodes is down"
+_NONE_IS_DOWN = "nothing to do: none of these processes is down"
 _PROCESSES = f"{HELP}; or gateway"
 NODES = argument("nodes", nargs="+", metavar="NODES", help=HELP)
 PROCESSES = argument("nodes", nargs="+", metavar="NODES", help=_PROCESSES)
@@ -234,7 +234,7 @@ def run_resume(call: CommandCall) -> None:
 
 def _report_resumed(call: CommandCall, resumed: list[str]) -> None:
     call.console.say(
-        f"resumed {list_processes(resumed)}" if resumed else "none of these nodes was paused"
+        f"resumed {list_processes(resumed)}" if resumed else "none of these processes was paused"
     )
     if without_gateway(resumed):
         warn(call.console, current_view(call.cluster, call.cluster.load()).obstacle())

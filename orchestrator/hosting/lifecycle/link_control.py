@@ -48,7 +48,7 @@ class LinkChange(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a change to the links, with its effect on the leadership."""
 
     failover: Failover
-    """``nodes`` can't exchange messages with a quorum."""
+    """``failover.nodes`` can't exchange messages with a quorum."""
     links: LinkState
     nodes: list[str]
     groups: tuple[tuple[str, ...], ...]

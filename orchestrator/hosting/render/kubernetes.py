@@ -56,7 +56,7 @@ def _first_lines(name: str, pods: list[str]) -> str:
     return f"""
 A cluster of Raft Cache with {len(pods)} nodes. Create its credentials first:
   raftcache credentials create keys --nodes {",".join(pods)}
-  mkdir secret && cp keys/trusted.json keys/node-*.json secret    # not those of clients
+  mkdir secret && cp keys/trusted.json keys/node-*.json secret    # no client credentials
   kubectl create secret generic {name}-keys --from-file=secret
   kubectl apply -f {FILE}
 docs/operate/containers.md describes what can be changed.

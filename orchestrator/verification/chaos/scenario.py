@@ -54,7 +54,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     mix: dict[str, int] = msgspec.field(default_factory=lambda: dict(MIX))
     """How often each operation is drawn, in proportion to the others."""
     keys: int = 20
-    """The number of keys of each kind: registers, counters, and those of the other operations."""
+    """The number of keys of each kind: registers, counters, and keys of the other operations."""
     value_bytes_min: int = 12
     value_bytes_max: int = 24
     timeout_ms: int = 2_000

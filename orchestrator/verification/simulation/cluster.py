@@ -91,7 +91,7 @@ class SimulatedCluster:
 
     @property
     def alive(self) -> list[Process]:
-        """All processes, including those that ask to join."""
+        """All processes, including processes that ask to join."""
         processes = (self.hosts[name].process for name in self.names)
         return [process for process in processes if process is not None and process.alive]
 

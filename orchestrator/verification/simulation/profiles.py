@@ -200,7 +200,7 @@ def _of_group(group: str) -> Draw:
 
 
 def draw_crash_points(random: Random) -> Profile:
-    """Draw a profile without faults except those forced at crash points."""
+    """Draw a profile whose only faults are forced at crash points."""
     fields = {**_NO_LOSS, "bulk_loss": 0, "durability": "fsync", "faults": ()}
     points = {"points": lambda random, _: _draw_points(random, at_least=6)}
     return _with_needs(_replaced(draw_snapshots(random), random, {**fields, **points}))

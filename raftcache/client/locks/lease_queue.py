@@ -378,7 +378,7 @@ class Queue:
         return Changed(from_rev, ahead[-1].key, seconds=STALLED_S * (len(ahead) // self.places))
 
     def _wake_next(self, mine: Fence, limits: Limits) -> Steps[None]:
-        """Write the own key again. If that fails, the next waiter notices the lease later."""
+        """Write the own key again. If that fails, the next waiter notices a free permit later."""
         write = Set(mine.key, self._own_label(), bind=True, fence=mine)
         seconds = min(limits.seconds, limits.short(_REPLY_S))
         try:

@@ -266,7 +266,7 @@ class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
         Raises:
             Unsupported: The client has no session.
             RequestError: The cluster did not answer. Nothing is held.
-            RuntimeError: The calling thread already holds the lock or the only permit in a ``with``
+            RuntimeError: The calling thread already holds the only lease of this name in a ``with``
                 block, so it would wait forever.
         """
         begun: list[Held] = []
@@ -295,7 +295,7 @@ class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
             raise
 
     def locked(self) -> bool:
-        """Return whether any client holds the lock, or all permits of a semaphore are taken."""
+        """Return whether the lock or leadership is held, or all permits of a semaphore are."""
         return self._client._run(self._queue.is_full())
 
     def contenders(self) -> Contenders:
@@ -401,7 +401,7 @@ class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
         Raises:
             Unsupported: The client has no session.
             RequestError: The cluster did not answer. Nothing is held.
-            RuntimeError: The calling task already holds the lock or the only permit in an
+            RuntimeError: The calling task already holds the only lease of this name in an
                 ``async with`` block, so it would wait forever.
         """
         begun: list[Held] = []
@@ -430,7 +430,7 @@ class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
             raise
 
     async def locked(self) -> bool:
-        """Return whether any client holds the lock, or all permits of a semaphore are taken."""
+        """Return whether the lock or leadership is held, or all permits of a semaphore are."""
         return await self._client._run(self._queue.is_full())
 
     async def contenders(self) -> Contenders:

@@ -1,4 +1,4 @@
-"""Decides whether a failed job is retried, and how long it waits before the retry.
+"""Decides whether a job is retried after a failed attempt, and how long it waits before.
 
 If a worker has ended during the last attempt, the next one claims the job only to set it aside. The
 store would do that without recording the attempts (``store.job_claims``).

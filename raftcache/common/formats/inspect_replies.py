@@ -232,7 +232,7 @@ class JobQueue(msgspec.Struct, frozen=True):
     failed: int | None = None
     waiting_workers: int | None = None
     connected_workers: int | None = None
-    """The open connections that have asked the group for a job."""
+    """The open connections that have asked the queue for a job."""
     last_served_ms: int | None = None
     unserved_ms: int | None = None
 

@@ -146,7 +146,7 @@ _OF_WRITES: Final = {S.REQUEST_ENTITY_TOO_LARGE, S.GATEWAY_TIMEOUT, S.INSUFFICIE
 def with_description(routes: Sequence[Route], *, needs_tokens: bool) -> list[Route]:
     """Return the given routes, and a route that describes them and itself.
 
-    With ``needs_tokens``, all routes but those without a role need a token.
+    With ``needs_tokens``, every route with a role needs a token.
     """
     document = functools.cache(lambda: _document([*routes, own], needs_tokens=needs_tokens))
 

@@ -48,7 +48,7 @@ class Selection(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The body of a request."""
 
     nodes: list[str] = []
-    """The nodes that the command is about; for `partition`, those on one side. `slow` and `lossy`
+    """The nodes that the command is about; for `partition`, one of the sides. `slow` and `lossy`
     apply to all links of one node, or to the links between several."""
 
 

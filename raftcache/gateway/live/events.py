@@ -136,7 +136,7 @@ class LiveEvents:
         self._task: asyncio.Task[None] | None = None
 
     async def frames(self, after: int = 0) -> AsyncGenerator[Frame, None]:
-        """Yield all frames after this number, beginning with those of the last minutes.
+        """Yield all frames after this number, beginning with the frames of the last minutes.
 
         Who reads too slowly misses frames.
         """

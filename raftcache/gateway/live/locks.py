@@ -41,9 +41,9 @@ class LockQueue(msgspec.Struct, frozen=True):
     name: Text
     contenders: list[Contender]
     asked_ms: int | None
-    """How long ago the first contender asked for the lock; null: unknown."""
+    """How long ago the first contender asked for the lease; null: unknown."""
     held_ms: int | None
-    """For how long the first contender has held the lock; null: unknown."""
+    """For how long the first contender has held the lease; null: unknown."""
 
 
 class LockQueues(msgspec.Struct, frozen=True):

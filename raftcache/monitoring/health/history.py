@@ -202,7 +202,7 @@ class History:
         self._changes.append((at_ms, change, [name]))
 
     def _known_links(self, health: Health) -> dict[Pair, Link]:
-        """Return the faulty links, and keep those whose rules are at nodes that do not answer."""
+        """Return the faulty links, and keep links whose rules are at nodes that do not answer."""
         absent = {node.id for node in health.nodes if node.role is None}
         kept = {
             pair: link

@@ -43,7 +43,7 @@ def _step_of(event: Mapping[str, Any]) -> int:
 
 
 class Narrator:
-    """Adds ``text`` to events that are worth a sentence, and an event for each election."""
+    """Adds ``text`` to events that are worth a sentence, and an ``election`` event per election."""
 
     def __init__(self) -> None:
         self._elections = Elections()

@@ -69,7 +69,7 @@ class Joiner(NodeWithoutState):
         return self.granted is not None or are_members_gone
 
     def peer_endpoints(self) -> dict[ServerId, str]:
-        """Return the endpoints of the nodes that are asked, and of those that ask."""
+        """Return the endpoints of the nodes that are asked, and of the nodes that ask."""
         return {peer: peer for peer in self._peers} | self._unknown_peers
 
     def on_tick(self) -> None:

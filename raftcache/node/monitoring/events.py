@@ -55,7 +55,7 @@ class EventBridge:
         self._published_commit: Index = 0
         self._commit_ms = 0
         self.elections = 0
-        """The elections that this node has started, without those that ended before the vote."""
+        """The elections that this node has started, unless they ended before the vote."""
 
     def on_trace(self, event: TraceEvent) -> None:
         """Process one transition of Raft's core."""

@@ -28,7 +28,7 @@ class UnfinishedFile(NamedTuple):
 
     size_bytes: int
     submitted_bytes: int
-    """How much of the log will be written without a further look at the space."""
+    """How much of the snapshot will be written without a further look at the space."""
     written_bytes: int
 
 

@@ -31,7 +31,7 @@ class TransactionCopy(NamedTuple):
         return ((key, record or ABSENT) for key, record in items)
 
     def collections(self) -> list[Collection]:
-        """Return its staged collections, and those among its pre-images."""
+        """Return the collections among the staged records and the pre-images."""
         records = filter(None, chain(self.staged.values(), self.pre_images.values()))
         return [record.value for record in records if type(record.value) is Collection]
 

@@ -112,7 +112,7 @@ REFUSALS = [
     ("raft: {heartbeat: 50}", "1:19: raft.heartbeat: 50 of what? Write 50ms or 50s"),
     (
         "raft: {heartbeat: 5 parsecs}",
-        "1:19: raft.heartbeat: 'parsecs' is no unit of time; use ms, s, m or h",
+        "1:19: raft.heartbeat: 'parsecs' is not a unit of time; use ms, s, m or h",
     ),
     ("raft: {heartbeat: 0ms}", "1:19: raft.heartbeat: 0ms is not allowed; use 1ms to 1m"),
     ("raft: {heartbeat: 1.5ms}", "1:19: raft.heartbeat: 1.5ms is finer than a millisecond"),
@@ -146,13 +146,13 @@ REFUSALS = [
     (
         "storage: {segment: 16Mib}",
         (
-            "1:20: storage.segment: 'Mib' is no unit of size; "
+            "1:20: storage.segment: 'Mib' is not a unit of size; "
             "did you mean MiB? use B, KiB, MiB, GiB or TiB"
         ),
     ),
     (
         "raft: {heartbeat: 50msec}",
-        "1:19: raft.heartbeat: 'msec' is no unit of time; did you mean ms? use ms, s, m or h",
+        "1:19: raft.heartbeat: 'msec' is not a unit of time; did you mean ms? use ms, s, m or h",
     ),
     # Values that conflict.
     (

@@ -8,7 +8,7 @@ from raftcache.raft.messages import PreVote
 FRAME = PeerFrame("c", "n4#2", "n3#1", [PreVote("n4#2", "n3#1", 3, 2, 9, 2)], version=2)
 SAID = "tcp://127.0.0.1:7504"
 FIRST_FIELDS = 11
-"""Those that a frame had before senders said where they listen, and which keys were read."""
+"""The fields of a frame before senders said where they listen, and which keys were read."""
 BEFORE = bytes.fromhex(
     "9b a163 a46e342332 a46e332331 91 9701a46e342332a46e33233103020902 90 90 90 90 02 00 90"
 )

@@ -236,7 +236,7 @@ class Script:
         self.server(name).take_snapshot(keep=int(keep))
 
     def do_send_snapshots(self, name: ServerId) -> None:
-        """Send the snapshot to those who need it."""
+        """Send the snapshot to the servers that need it."""
         self.server(name).send_snapshots()
 
     def do_install(self, name: ServerId) -> None:

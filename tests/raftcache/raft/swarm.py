@@ -20,7 +20,7 @@ from .server import Server
 from .swarm_profiles import draw_profile
 
 SERVERS_MAX = 7
-"""Servers at a time, those included that were removed and still run."""
+"""Servers at a time, including removed servers that still run."""
 
 IN_FLIGHT_MAX = 100
 """Messages under way; beyond that the oldest is lost, as a full queue would lose it."""
@@ -123,7 +123,7 @@ class Swarm:
         leader = network.elect()
         raft = network.servers[leader].raft
         if len(raft.state.configurations) > 1:
-            # Those that were removed are still there, and ask around.
+            # Removed servers are still there, and ask around.
             term = raft.current_term
             network.tick(5 * self.profile.options.election_ticks_max)
             assert raft.is_leader, "who was removed disturbs nobody (thesis §4.2.3)"
@@ -228,7 +228,7 @@ class Swarm:
                 self.tally.add("begun changes")
 
     def _draw_configuration(self, leader: Server) -> Configuration:
-        """Draw any configuration of those that are members and perhaps a newcomer."""
+        """Draw any configuration of the members and perhaps a newcomer."""
         pool = list(leader.raft.state.configuration.everyone())
         self.random.shuffle(pool)
         if leader.server_id in pool and self._decide(0.3):

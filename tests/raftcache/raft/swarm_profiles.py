@@ -16,11 +16,11 @@ class Profile:
         weights: how often each kind of event is drawn within a scene.
         events: how many events a scene has on average.
         together: the probability that nobody is apart in a scene.
-        paused: of those that are apart, the share that rest.
+        paused: of the servers that are apart, the share that rest.
         campaign: the probability that a scene begins with somebody's timeout.
         rivals: the probability that two time out at once.
         crash: the probability that somebody dies at the beginning of a scene.
-        written: of those, the share whose disk finishes what it was handed.
+        written: of the servers that die, the share whose disk finishes what it was handed.
         aim: the probability that this, and being apart, hits the leader rather than anybody.
         crash_after: the probability that a server dies right after it handled a message.
         revive: the probability that a dead server starts again at once, or with the next scene.

@@ -41,7 +41,7 @@ def test_each_command_is_sent_once_to_each_follower() -> None:
     for number in range(10):
         network.propose(leader, bytes([number]) * 5_000)
         network.settle()
-        network.tick()  # Those outside the fast quorum get theirs now.
+        network.tick()  # Servers outside the fast quorum get their entries now.
         network.settle()
 
     sent = sum(len(entry.data) for message in entries_sent(network) for entry in message.entries)

@@ -9,7 +9,7 @@ from .network import Network
 
 
 def change(network: Network, voters: str, *, learners: str = "") -> None:
-    """Go over to a configuration; those it names and that are not there join with empty disks."""
+    """Go over to a configuration; its servers that do not exist yet join with empty disks."""
     target = conf(voters, learners=learners)
     for name in target.everyone():
         if name not in network.servers:

@@ -36,7 +36,7 @@ class Model:
         return self.entries[-1].index if self.entries else self.snapshot[0]
 
     def replace_from(self, entries: list[Entry]) -> None:
-        """Let new entries take the place of those from the first one on."""
+        """Let new entries replace the log from their first index on."""
         self.entries = [one for one in self.entries if one.index < entries[0].index] + entries
 
     def free(self, index: int) -> bool:

@@ -151,7 +151,7 @@ def test_a_new_cluster_begins_with_an_export() -> None:
 
 
 def test_seeded_directory_without_its_snapshot_is_refused() -> None:
-    """Empty nodes could otherwise outvote those with the data."""
+    """Empty nodes could otherwise outvote the nodes with the data."""
     disk = ScriptedDisk()
     seeded(disk, reader_of(saving_disk()))
     disk.remove(path_of(7, 3))

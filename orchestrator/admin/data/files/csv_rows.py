@@ -75,7 +75,7 @@ class _Header(NamedTuple):
     """Whether a space follows each separator, as people type it."""
     names: list[str]
     is_exported: bool
-    """Whether the file is exactly as `export` writes it, which also ends every line."""
+    """Whether the header is exactly as `export` writes it. `export` also ends every line."""
 
 
 def decode(lines: Iterator[str], warn: Warn) -> Iterator[Row]:

@@ -78,7 +78,7 @@ class Screen(msgspec.Struct, kw_only=True):
     chosen: str
     """The node that keys apply to."""
     interval_seconds: float = REFRESH_SECONDS
-    """The mean time between those moments. It is longer while nodes answer slowly."""
+    """The mean time between the values of ``history``. It is longer while nodes answer slowly."""
     gateway: GatewayView | None = None
     gateway_cpu_percent: float | None = None
     usage: Usage = Usage()

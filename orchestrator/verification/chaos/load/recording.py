@@ -64,7 +64,7 @@ class HistoryRecorder:
 
     @property
     def keys(self) -> list[Text]:
-        """The keys of all operations but those on collections, in the order of their first use."""
+        """The keys of all operations, except keys of collections, in order of first use."""
         with self._lock:
             singles = [single for whole in self.operations for single in history.executed(whole)]
         found = dict.fromkeys(

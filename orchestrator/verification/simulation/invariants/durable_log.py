@@ -9,7 +9,7 @@ from raftcache.storage.wal import WalBatch
 
 
 def have_majority(configuration: Configuration, has: Callable[[ServerId], bool]) -> bool:
-    """Return whether a majority of the voters has the entry; if joint, of both halves (§6).
+    """Return whether ``has`` is true for a majority of the voters; if joint, of both halves (§6).
 
     The product has its own implementation: the checks must not share its mistakes.
     """

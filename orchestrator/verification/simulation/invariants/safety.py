@@ -242,7 +242,7 @@ class Checks:
     def _check_majority(
         self, index: Index, term: Term, configurations: list[Configuration]
     ) -> None:
-        """Check that a majority has the entry, in the current or the previous configuration."""
+        """Check that a majority has the entry, in any of the given configurations."""
 
         def has(server_id: ServerId) -> bool:
             disk = self.log_of(server_id)

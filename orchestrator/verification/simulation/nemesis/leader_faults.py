@@ -81,7 +81,7 @@ class _DeposedLeader:
             self._cluster.pause(self._former.name)
 
     def _delay_messages(self) -> None:
-        """Delay all messages to the leader, and keep sending it reads."""
+        """Delay all messages to the former leader, and keep sending it reads."""
         former = self._former.name
         late_us = self._random.choice(((50_000, 200_000), (100_000, 400_000)))
 

@@ -33,7 +33,7 @@ def heal_cluster(faults: FaultInjector) -> None:
         AssertionError: the recovery took too long.
     """
     cluster = faults.cluster
-    # Nodes that are stopping end first, and those whose disk has failed.
+    # Nodes that are stopping end first, and so do nodes whose disk has failed.
     cluster.run_until(
         lambda: not any(process.stopping or _has_failed(process) for process in cluster.alive),
         within_ms=STOPS_MS,

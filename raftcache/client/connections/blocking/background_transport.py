@@ -36,7 +36,7 @@ class BackgroundTransport(BlockingTransport):
 
     @property
     def is_inherited(self) -> bool:
-        """Whether the transport's thread and connections belong to the parent of a fork."""
+        """Whether the transport's thread and connections belong to a parent process."""
         return self._context.is_inherited
 
     def close(self, *, wait: bool = True) -> None:

@@ -75,7 +75,7 @@ class ZmqContext:
 
     @property
     def is_inherited(self) -> bool:
-        """Whether the context's threads and sockets belong to the parent of a fork."""
+        """Whether the context's threads and sockets belong to a parent process."""
         return self._generation != generation()
 
     def started(self) -> "zmq.Context[zmq.Socket[bytes]]":

@@ -8,7 +8,7 @@ export class Access {
     this.token = sessionStorage.getItem(NAME);
     this.isAllowed = false;
     this.isReadOnly = false; // the gateway has answered, and allows no changes
-    this.commands = null; // the names of those that the gateway offers, once it has told them
+    this.commands = null; // the names of the commands that the gateway offers, once it has told them
     this.reason = "Connecting to the gateway.";
     this.isUnanswered = false;
     this.listeners = [];

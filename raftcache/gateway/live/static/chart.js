@@ -34,7 +34,7 @@ export class Chart {
     if (this.data) this.draw(this.data);
   }
 
-  /* Draws `series`, each `{ name, colour, of }`, where `of` returns the value of a point or null. Those
+  /* Draws `series`, each `{ name, colour, of }`, where `of` returns the value of a point or null. Series
      without a colour are grey, and not in the legend. `marks` are times of faults, `gaps` times without writes. */
   draw(data) {
     this.data = data;

@@ -168,7 +168,7 @@ function isObstructed({ from, to }, view) {
   return view.links.some((link) => link.from === from && link.to === to) || !view.nodes.find((node) => node.id === to).isUp;
 }
 
-/* Returns the note beside a node. Those with a low rank get their places first. */
+/* Returns the note beside a node. Notes with a low rank get their places first. */
 function noteOf(node, view) {
   const votes = `${node.votes.length} of ${view.quorum} ${node.role === "pre_candidate" ? "pre-votes" : "votes"}`;
   if (node.votes.length && node.condition !== "cut off") return { rank: 0, text: votes, style: "strong" };

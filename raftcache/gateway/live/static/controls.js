@@ -19,8 +19,8 @@ const GROUPS = {
   Links: [
     { verb: "isolate", label: "Isolate", done: "Isolated %", effects: ["cut"], tip: "Cut the links to all other nodes" },
     { verb: "partition", label: "Partition", done: "Separated % from the rest", effects: ["cut"], tip: "Cut the links between the selected nodes and the rest" },
-    { verb: "slow", label: "Slow", done: "Slowed down the links of %", effects: ["disturbed"], tip: "Delay the messages on all links of one node, or on those between several" },
-    { verb: "lossy", label: "Lossy", done: "The links of % lose messages", effects: ["disturbed"], tip: "Lose messages on all links of one node, or on those between several" },
+    { verb: "slow", label: "Slow", done: "Slowed down the links of %", effects: ["disturbed"], tip: "Delay the messages on all links of one node, or between several nodes" },
+    { verb: "lossy", label: "Lossy", done: "The links of % lose messages", effects: ["disturbed"], tip: "Lose messages on all links of one node, or between several nodes" },
     { verb: "heal", label: "Heal", done: "Healed the links of %", effects: ["healed"], tip: "Remove the faults of these links" },
   ],
   Membership: [

@@ -20,7 +20,7 @@ export class Feed {
   }
 
   /* Draws the last events up to a time. A replay keeps all in place, with the button that began it, and
-     fades those that are yet to come. */
+     fades the events that are yet to come. */
   draw(t) {
     const { recording, player } = this.page;
     const until = player.script ? Infinity : t;

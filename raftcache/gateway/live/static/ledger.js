@@ -23,7 +23,7 @@ export class Ledger {
     this.renewed_ms = asked_ms;
     this.lastRevision = 0;
     this.isClosed = false; // by the page itself
-    this.numbers = Array.from({ length: session.keys }, () => []); // of each key, those that it must reflect
+    this.numbers = Array.from({ length: session.keys }, () => []); // of each key, the writes that it must reflect
   }
 
   /* Notes that a write is due. The pause lasts until one is acknowledged. */

@@ -50,7 +50,7 @@ export class Messages {
   /* Finds the sent message for each arrival. Call it when all events of a moment are there.
 
      The same message may be sent again and again. Messages keep their order, so the first one that
-     can have taken so long is the right one, and those before it were lost. */
+     can have taken so long is the right one, and the earlier messages were lost. */
   settle() {
     const waiting = [];
     for (const arrival of this.arrivals.sort((a, b) => a.at - b.at)) {

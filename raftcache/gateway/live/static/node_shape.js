@@ -40,7 +40,7 @@ export function drawNode(group, node, { place, radius, leads, isChosen }) {
   set(sign.lastChild, { d: ICONS[icon] ?? null });
 }
 
-/* A long name gets smaller letters, and is shortened if those are not enough. */
+/* A long name gets smaller letters, and is shortened if it still does not fit. */
 function drawName(text, id, radius, y) {
   set(text, { y });
   if (text.radius === radius) return;

@@ -1,7 +1,7 @@
 /* Keeps the events of a cluster, and looks up what was the case at any time.
 
    Nothing is judged here: verdicts, conditions and rates are those of the events `health` and `load`.
-   Those with `valid_ms` are samples, which the gateway takes every few seconds, also while no page is open. */
+   Events with `valid_ms` are samples, which the gateway takes every few seconds, also while no page is open. */
 
 import { timeOfDay } from "./format.js";
 import { agreeingStates } from "./log_agreement.js";
@@ -158,7 +158,7 @@ export class Recording {
     return { log: [], match: {}, ...state, ...judged, votes, isUp: judged.role !== null, status };
   }
 
-  /* Returns the votes that a candidate has so far: its own, and those that have reached it. A
+  /* Returns the votes that a candidate has so far: its own, and the votes that have reached it. A
      recording without messages only tells when they were granted. */
   votesFor(candidate, role, from, to) {
     const isPreVote = role === "pre_candidate";
@@ -170,7 +170,7 @@ export class Recording {
     return [...new Set([candidate, ...voters])];
   }
 
-  /* Returns the times in which verdict, leader and term stayed the same, without those of which nothing is known. */
+  /* Returns the times in which verdict, leader and term stayed the same, without times of which nothing is known. */
   periods() {
     const found = [];
     for (const [n, health] of this.healths.entries()) {

@@ -17,7 +17,7 @@ _TOKEN: Final = re.compile(
 class Pattern:
     """A pattern. Every name that it matches starts with ``prefix``.
 
-    ``is_prefix``: it matches all those names.
+    ``is_prefix``: the pattern matches every name with this prefix.
     """
 
     def __init__(self, text: bytes) -> None:

@@ -81,7 +81,7 @@ def test_status_reports_a_node_that_still_trusts_a_revoked_key(tmp_path, monkeyp
         folder.revoke("web")
 
         wait_until(lambda: status() == (1, "degraded", ["n3"]), pause_s=0.1)
-        line = "n3: trusted_keys_differ: they are not those of n1, n2. Copy the newest"
+        line = "n3: trusted_keys_differ: this node trusts other credentials than n1, n2. Copy the"
         wait_until(lambda: line in run_here("status")[1], "the alarm is printed")
         shutil.copy(folder.path / "trusted.json", tmp_path / "copy")
         wait_until(lambda: status() == (0, "ok", []), "the alarm has ended", pause_s=0.1)

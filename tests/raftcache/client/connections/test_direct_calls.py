@@ -269,7 +269,7 @@ def test_exception_at_any_line_leaves_no_number_and_no_socket_behind(store, wait
             assert client.get("k") == b"v"
             assert session.numbers.free == WINDOW
         assert len(kept) > 50
-        assert open_sockets(client) <= 20, "only those that were being passed on"
+        assert open_sockets(client) <= 20, "only sockets that were being passed on"
         kept.clear()
         gc.collect()
         assert open_sockets(client) == 2
