@@ -1,7 +1,8 @@
 """Invalid texts of cluster.yaml, each with its error message."""
 
 TOP = (
-    "cluster, nodes, hosts, host, base_port, restart, raft, storage, limits, cache, chaos, gateway"
+    "cluster, nodes, hosts, host, base_port, restart, authentication, "
+    "raft, storage, limits, cache, chaos, gateway"
 )
 
 
