@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import inspect
 import socket
 import ssl
 import subprocess
@@ -12,6 +13,7 @@ from typing import Any, NamedTuple, Self
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache import AsyncClient, Client
+from raftcache.client import raw
 from raftcache.client.requests.routing import Kind
 from raftcache.gateway.settings import Address
 from tests.support import programs
@@ -132,7 +134,8 @@ def intercept_requests(monkeypatch: Any, handle: Callable[[Request], Awaitable[F
         return handle(Request(spec.op, spec.fields, spec.kind is not Kind.READ, seconds, send))
 
     def intercept(client, spec, seconds):
-        if spec.read is not dict or spec.op in BACKGROUND_OPS:
+        caller = inspect.currentframe().f_back.f_code
+        if caller is not raw.request.__code__ or spec.op in BACKGROUND_OPS:
             return perform(client, spec, seconds)
         return handled(perform, client, spec, seconds)
 

@@ -135,7 +135,11 @@ def test_store_source_uses_no_clock_randomness_or_floats(path: Path) -> None:
         if isinstance(node, ast.Import):
             imported.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.level == 0:
-            if not {(node.module, alias.name) for alias in node.names} <= ALLOWED_NAMES:
+            is_ours = node.module.partition(".")[0] == "raftcache"  # .importlinter checks these.
+            if (
+                not is_ours
+                and not {(node.module, alias.name) for alias in node.names} <= ALLOWED_NAMES
+            ):
                 imported.add(str(node.module))
         elif isinstance(node, ast.Name):
             called.add(node.id)

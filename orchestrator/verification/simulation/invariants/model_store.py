@@ -471,7 +471,8 @@ class ModelStore:
         self, command: c.CollectionRead | c.CollectionWrite, key: bytes
     ) -> ModelCollection | None:
         """Record the outcome of a command's action, and return the new value of the key."""
-        assert command.collection_type is not None, "the simulated clients name the type"
+        if command.collection_type is None:  # Only tools read a collection of any type.
+            raise RefusedError
         before = self._collection(key, command.collection_type)
         now_ms = self.time_ms if self.version >= actions.CONSUMER_GROUPS_VERSION else None
         after, outcome = execute(command.collection_type, before, command.action, now_ms)
