@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import inspect
 import socket
 import ssl
 import subprocess
@@ -13,8 +12,8 @@ from typing import Any, NamedTuple, Self
 
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache import AsyncClient, Client
-from raftcache.client import raw
 from raftcache.client.requests.routing import Kind
+from raftcache.client.requests.wire_format import whole_reply
 from raftcache.gateway.settings import Address
 from tests.support import programs
 from tests.support.fake_node import BACKGROUND_OPS, Fields
@@ -134,8 +133,7 @@ def intercept_requests(monkeypatch: Any, handle: Callable[[Request], Awaitable[F
         return handle(Request(spec.op, spec.fields, spec.kind is not Kind.READ, seconds, send))
 
     def intercept(client, spec, seconds):
-        caller = inspect.currentframe().f_back.f_code
-        if caller is not raw.request.__code__ or spec.op in BACKGROUND_OPS:
+        if spec.read is not whole_reply or spec.op in BACKGROUND_OPS:
             return perform(client, spec, seconds)
         return handled(perform, client, spec, seconds)
 
