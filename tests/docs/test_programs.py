@@ -131,7 +131,7 @@ def test_the_consumer_group_of_the_guide_processes_new_and_abandoned_entries(
 
 
 def test_every_call_that_replaces_another_works(raft_cluster: RaftCluster) -> None:
-    page = (ROOT / "docs/reference/python-calls.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/guides/python-calls.md").read_text(encoding="utf-8")
     cells = [line.split(" | ")[1] for line in page.splitlines() if line.startswith("| ")]
     calls = [code for cell in cells for code in re.findall(r"`([A-Za-z_.]+\(.*?\)[^`]*)`", cell)]
     endpoints = ",".join(raft_cluster.endpoints)

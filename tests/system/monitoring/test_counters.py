@@ -8,7 +8,7 @@ from raftcache.status import Status
 from tests.support.paths import ROOT
 from tests.support.simulated_nodes import ready
 
-PAGE = ROOT / "docs" / "reference/metrics.md"
+PAGE = ROOT / "docs" / "operate/monitoring.md"
 
 
 def test_every_counter_is_exported_with_its_own_value_and_description():
