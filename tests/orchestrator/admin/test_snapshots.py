@@ -84,6 +84,13 @@ def test_a_save_waits_for_as_long_as_the_snapshot_grows(node):
     assert node.messages[0] == "n1 writes a snapshot: 1MiB so far"
 
 
+def test_the_progress_says_when_it_starts_over_with_a_newer_snapshot(node):
+    node.take(*ADVANCING[:3], 6, *ADVANCING[:2], 7)
+
+    assert node.messages[0].startswith("n1 writes a snapshot: ")
+    assert node.messages[-1].startswith("n1 writes a newer snapshot: ")
+
+
 @pytest.mark.parametrize("stuck", [ADVANCING[9], Writing(None)])
 def test_a_save_ends_after_a_minute_without_progress(node, stuck):
     with pytest.raises(TryAgain, match="not ready after 60 s without progress; nothing was saved"):
