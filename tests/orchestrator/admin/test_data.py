@@ -96,6 +96,7 @@ def test_reply_to_another_request_is_ignored(stack: ExitStack) -> None:
     assert client_of(stack, nodes).get(b"k") == b"value"
 
 
+@pytest.mark.slow
 def test_a_node_that_is_silent_costs_a_read_one_attempt(stack: ExitStack) -> None:
     """The kernel still accepts connections for a paused node."""
     nodes = nodes_of(stack, lambda _node, _request: None, has_a_value)
@@ -146,6 +147,7 @@ def test_node_of_another_cluster_is_skipped(stack: ExitStack) -> None:
     assert asked([*foreign, *own]) == [0, 1, 0]
 
 
+@pytest.mark.slow
 def test_the_cluster_id_is_checked_once_per_connection(stack: ExitStack) -> None:
     """Another cluster may take the port between two requests."""
     answers = iter([found(b"first"), None, found(b"second")])  # silence ends the connection

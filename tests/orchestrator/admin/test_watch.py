@@ -80,6 +80,7 @@ def test_watch_resumes_at_another_node_from_the_next_revision(stack: ExitStack) 
     assert notes == ["n1 does not answer any more: continues at n2"]
 
 
+@pytest.mark.slow
 def test_watch_stays_at_a_node_whose_reply_was_late(stack: ExitStack) -> None:
     def never_answers(_node: FakeNode, _request: Request) -> None:
         return None

@@ -377,6 +377,7 @@ def test_a_ping_without_an_answer_fails(kind, dead_endpoint):
         client.ping(timeout=TIMEOUTS_S[0])
 
 
+@pytest.mark.slow
 def test_the_function_of_an_election_runs_only_in_a_leader(kind):
     def create_call(client, seconds):
         def lead(held):
@@ -389,6 +390,7 @@ def test_the_function_of_an_election_runs_only_in_a_leader(kind):
     check(kind, create_call, UNDONE)
 
 
+@pytest.mark.slow
 def test_a_loop_over_a_queue_gets_its_job_after_a_loss(kind):
     """The loop has no deadline, so each request is dropped only once and its retry succeeds."""
     for position in range(3):
@@ -410,6 +412,7 @@ def double(number):
 
 
 @pytest.mark.parametrize("options", [{}, {"near": True}], ids=str)
+@pytest.mark.slow
 def test_a_cached_function_returns_its_result(kind, options):
     def create_call(client, seconds):
         return partial(client.cached(double, patience=seconds, **options), 21)
@@ -417,6 +420,7 @@ def test_a_cached_function_returns_its_result(kind, options):
     check(kind, create_call, BEST_EFFORT)
 
 
+@pytest.mark.slow
 def test_an_invalidation(kind):
     def create_call(client, seconds):
         function = client.cached(double)

@@ -325,6 +325,7 @@ def test_the_end_of_an_outage_is_noticed_without_a_write(client, gate, monkeypat
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
+@pytest.mark.slow
 def test_nobody_waits_for_room_if_no_node_accepts_a_connection(dead_endpoint, monkeypatch):
     monkeypatch.setattr(write_queue, "WRITES_MAX", 0)
     monkeypatch.setattr(write_queue, "SEND_MS", 2_000)
@@ -435,6 +436,7 @@ def test_threads_fill_a_short_queue_while_others_read_ranges(node, monkeypatch):
         assert client.write_stats() == {"written": 800, "failed": 0}
 
 
+@pytest.mark.slow
 def test_writes_are_dropped_in_an_outage(kind, node, monkeypatch):
     is_down = [True]
     node.store.refuse = lambda _request: refusal("no_leader") if is_down else None
@@ -461,6 +463,7 @@ def test_writes_are_dropped_in_an_outage(kind, node, monkeypatch):
 
 @plain
 @pytest.mark.parametrize("outlasts_session", [False, True])
+@pytest.mark.slow
 def test_an_unanswered_write_can_not_arrive_after_a_later_delete(
     client, node, monkeypatch, outlasts_session
 ):

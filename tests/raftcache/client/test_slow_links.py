@@ -72,7 +72,7 @@ def slowed_client(request, client, link):
     return client
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_a_lock_can_be_tried_once(slowed_client, store):
     lock = slowed_client.recipe("Lock", "l")
 
@@ -130,6 +130,7 @@ def test_a_session_counts_from_the_first_request_that_may_have_opened_it():
     assert call.open_since_ms == 1_000
 
 
+@pytest.mark.slow
 def test_queued_writes_succeed_again_after_the_link_has_become_slow(client):
     client._round_trip.last_ms = 0
 
@@ -149,6 +150,7 @@ def test_closing_waits_for_the_end_of_the_session(client, store):
     assert (store.sessions, store.values) == ([], {})
 
 
+@pytest.mark.slow
 def test_a_near_cache_answers_from_memory_and_follows_changes(kind, client, store):
     make = NearCache if kind == "sync" else AsyncNearCache
     with closing(near := client.wrap(make(client.inner, "", max_age=600))):

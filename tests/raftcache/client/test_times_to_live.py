@@ -69,6 +69,7 @@ def test_expire_tells_whether_there_is_such_a_key():
 
 
 @pytest.mark.parametrize("version", [1, COMMAND_VERSION])
+@pytest.mark.slow
 def test_ttl_does_not_download_the_value(version):
     with MemoryNode(version) as node, Client(node.endpoint, timeout=BOUND_S) as client:
         client.set("key", "value")

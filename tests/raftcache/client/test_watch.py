@@ -230,6 +230,7 @@ def quiet(store: MemoryStore) -> None:
     store.trouble = lambda _node, request: request["op"] == "watch"
 
 
+@pytest.mark.slow
 def test_closing_the_client_ends_the_iteration_of_another_thread(store):
     quiet(store)
     seen = []

@@ -53,6 +53,7 @@ def test_a_watch_without_a_node_is_reported_and_continues(kind, failure):
         assert seen == [SUSPENDED, CONNECTED]
 
 
+@pytest.mark.slow
 def test_an_outage_puts_no_lock_at_risk_and_ends_with_any_answer(kind):
     seen, risks = [], []
     with FailingNode(None) as node, connected(kind, node, timeout=60, session_ttl=600) as client:

@@ -45,6 +45,7 @@ def test_set_many_stores_the_other_values_and_reports_the_failures(cache):
 
 
 @pytest.mark.parametrize("node", [{"cache_bytes": 4 * MIB}], indirect=True)
+@pytest.mark.slow
 def test_a_full_cache_deletes_the_old_value_but_add_and_incr_raise(cache, client):
     forever = None if cache.is_django else 0
     cache.set_many({"a": "old", "b": "old", "number": 1}, forever)

@@ -14,6 +14,7 @@ from raftcache.standalone.service_manager import ServiceManager
     ("is_alive", "expected"),
     [(True, {"STATUS", "WATCHDOG", "EXTEND_TIMEOUT_USEC"}), (False, {"STATUS"})],
 )
+@pytest.mark.slow
 def test_the_start_timeout_is_extended_only_while_the_node_works(is_alive, expected, tmp_path):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(str(tmp_path / "notify"))

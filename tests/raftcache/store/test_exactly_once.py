@@ -297,6 +297,7 @@ def test_snapshot_excludes_replies_recorded_while_it_is_taken(log: Log) -> None:
 
 
 @given(ENTRIES, ENTRIES, ENTRIES, st.integers(256, 600))
+@pytest.mark.slow
 def test_restored_machine_behaves_like_the_original(
     before: Any, meanwhile: Any, after: Any, slice_bytes: int
 ) -> None:

@@ -118,6 +118,7 @@ def test_restore_yields_the_state_at_the_start_of_the_snapshot(
 
 
 @given(ENTRIES, st.lists(st.lists(SIMPLE, min_size=1, max_size=3), max_size=30))
+@pytest.mark.slow
 def test_concurrent_writes_do_not_change_the_snapshot_bytes(
     before: list[Entry], during: list[Entry]
 ) -> None:

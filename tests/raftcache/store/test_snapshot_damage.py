@@ -55,6 +55,7 @@ EACH = pytest.mark.parametrize(
 
 
 @EACH
+@pytest.mark.slow
 def test_every_flipped_bit_is_noticed(machine: StateMachine) -> None:
     slices = slices_of(machine, 256)
     for number, data in enumerate(slices):

@@ -271,6 +271,7 @@ def test_connections_that_never_authenticate_are_counted(node):
     assert (node.clients.connections.cut, node.clients.connections.count) == (1, 1)
 
 
+@pytest.mark.slow
 def test_unauthenticated_connections_cannot_lock_out_clients(node, monkeypatch):
     monkeypatch.setattr(authenticated_connections, "UNAUTHENTICATED_MAX", 5)
     port = port_of(node.clients.router)
@@ -356,6 +357,7 @@ def test_an_idle_client_counts_as_a_client(node, monkeypatch):
     assert (limit.count, limit.cut) == (1, 0)
 
 
+@pytest.mark.slow
 def test_most_unauthenticated_connections_never_reach_libzmq(node, monkeypatch):
     monkeypatch.setattr(authenticated_connections, "REJECTED_MAX", 1)
     address = node.clients.router.getsockopt_string(zmq.LAST_ENDPOINT)[6:].split(":")

@@ -137,6 +137,7 @@ def test_each_disconnect_is_reported_once(context: zmq.Context[Socket]) -> None:
 
 
 @pytest.mark.parametrize("is_paused", [True, False])
+@pytest.mark.slow
 def test_the_socket_of_a_peer_that_is_down_or_paused_is_kept(
     clock: Clock, *, is_paused: bool
 ) -> None:
@@ -153,6 +154,7 @@ def test_the_socket_of_a_peer_that_is_down_or_paused_is_kept(
     assert clock.peers._connections[PEER].dealer is first
 
 
+@pytest.mark.slow
 def test_sockets_are_replaced_at_a_bounded_rate_and_leave_nothing_open(
     context: zmq.Context[Socket], clock: Clock
 ) -> None:

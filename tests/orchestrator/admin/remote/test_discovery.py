@@ -99,6 +99,7 @@ def test_a_node_that_looks_for_its_cluster_may_be_named_too(stack: ExitStack) ->
     assert RemoteAccess(places[::-1], "").load().cluster_id == CLUSTER_ID
 
 
+@pytest.mark.slow
 def test_a_member_whose_address_another_cluster_has_is_not_called_unreachable(
     stack: ExitStack,
 ) -> None:
@@ -117,6 +118,7 @@ def test_a_member_whose_address_another_cluster_has_is_not_called_unreachable(
     }
 
 
+@pytest.mark.slow
 def test_each_address_has_its_reason_if_no_node_answers(stack, short_timeouts) -> None:
     silent = stack.enter_context(closing(socket.create_server(("127.0.0.1", 0))))
     place = f"tcp://127.0.0.1:{silent.getsockname()[1]}"
@@ -140,6 +142,7 @@ def test_a_cluster_that_was_found_once_is_not_forgotten(request) -> None:
     assert cluster.load() is known
 
 
+@pytest.mark.slow
 def test_without_a_quorum_nothing_is_sent(stack: ExitStack) -> None:
     members = [member(name, GONE) for name in ("n1", "n2", "n3")]
 
@@ -157,6 +160,7 @@ def slow_cluster(stack, delay_s):
     return links, nodes
 
 
+@pytest.mark.slow
 def test_a_write_over_a_slow_link_goes_straight_to_the_leader(stack, monkeypatch):
     """Each reply takes longer than the usual limits, and than the timeout of the request."""
     for name in ("_READ_MS", "_CONNECT_MS"):

@@ -35,6 +35,7 @@ def test_any_number_of_free_descriptors(kind, moment):
     assert "ulimit -n" in done.stdout
 
 
+@pytest.mark.slow
 def test_reconnection_names_the_cause_and_succeeds_later(kind, store, node, monkeypatch):
     with connected(kind, node) as client:
         monkeypatch.setattr(descriptors, "are_free", lambda _count: False)

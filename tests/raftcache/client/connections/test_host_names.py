@@ -144,6 +144,7 @@ def test_commands_reach_a_node_that_has_moved_while_another_name_is_slow(node, n
         assert list(wait_until(lambda: prober.statuses(endpoints, 0.2), "a status")) == ["n1"]
 
 
+@pytest.mark.slow
 def test_events_come_from_a_node_that_has_moved_while_another_name_is_slow(names):
     names.addresses["node.invalid"] = ["127.0.0.2"]
     with (

@@ -129,7 +129,7 @@ def test_lock_loss_after_an_earlier_risk_still_raises(client):
         lock.__exit__(None, None, None)
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_acquire_times_out_and_leaves_no_key_if_no_reply_arrives(connect, store):
     client = connect(timeout=100_000)
     client.session()

@@ -189,6 +189,7 @@ def test_reads_from_memory_reach_the_cluster_as_reads(client, writer, monkeypatc
 
 
 @BLOCKING
+@pytest.mark.slow
 def test_only_the_watch_continues_while_nobody_reads(client, node, monkeypatch):
     def ops():
         return ["held" if one.get("wait_ms") else one["op"] for one in list(node.requests)]

@@ -27,7 +27,7 @@ def checks(node):
     return [len(ops) for ops in batches if ops[0]["op"] == "range"]
 
 
-@pytest.mark.sampled
+@pytest.mark.slow
 def test_each_holder_of_a_deleted_key_learns_of_it_once(client, node):
     seen, kinds = [], [("Lock", "l"), ("Semaphore", "s", 2), ("Election", "e")]
     kept = client.recipe("Lock", "kept", on_risk=seen.append).acquire()

@@ -103,6 +103,7 @@ def test_the_function_keeps_its_result_if_the_client_is_closed_meanwhile(client,
     assert ends == [1]
 
 
+@pytest.mark.slow
 def test_waiter_stops_waiting_when_the_cluster_is_unreachable(client, kind, store):
     def slow(x: int) -> int:
         return x

@@ -18,6 +18,7 @@ from tests.support.waiting import BOUND_S
 KEY = "/api/v1/key/k"
 
 
+@pytest.mark.slow
 def test_a_body_that_is_announced_too_long_is_refused_before_it_is_sent(gateway):
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", KEY, Content_Length=str(100 * 1024 * 1024)))
@@ -60,6 +61,7 @@ def test_client_that_keeps_sending_an_oversized_body_gets_413(gateway):
         assert wire.read().status == 413
 
 
+@pytest.mark.slow
 def test_a_body_in_chunks_is_refused_as_soon_as_it_is_too_long(gateway):
     with gateway.connect() as wire:
         wire.send(wire.head("PUT", KEY, Transfer_Encoding="chunked"))

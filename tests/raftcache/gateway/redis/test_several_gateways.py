@@ -295,6 +295,7 @@ def test_scripts_and_cursors_survive_the_loss_of_nodes(tmp_path, connect, monkey
 
 
 @pytest.mark.parametrize("check", [["PING"], ["ROLE"], ["INFO"], ["INFO", "replication"]])
+@pytest.mark.slow
 def test_health_checks_fail_exactly_while_there_is_no_majority(check):
     errors = []
     store = Store(lambda _: refusal(errors[0]) if errors else None)

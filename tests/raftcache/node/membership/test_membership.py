@@ -255,6 +255,7 @@ def test_last_voter_cannot_be_removed() -> None:
     assert (reply["error"], reply["applied"]) == ("bad_request", "no")
 
 
+@pytest.mark.slow
 def test_a_learner_is_promoted_only_once_it_has_caught_up() -> None:
     cluster, leader, _ = joinable()
     fill(cluster, leader, 20)

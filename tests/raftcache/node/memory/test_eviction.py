@@ -297,6 +297,7 @@ def test_reads_are_counted_by_the_node_that_answers() -> None:
 
 
 @pytest.mark.parametrize("eviction", [*POLICIES, "none"])
+@pytest.mark.slow
 def test_pinned_keys_are_never_evicted(eviction: Eviction) -> None:
     """When they fill the cache, a write is refused instead of waiting for evictions."""
     cluster, leader, _ = ready()

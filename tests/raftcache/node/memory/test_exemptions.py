@@ -97,6 +97,7 @@ def test_error_names_pinned_keys_if_there_are_any(key):
     assert ("pinned keys (*~pinned) take 300B" in message) == (key != b"k")
 
 
+@pytest.mark.slow
 def test_full_disk_accepts_locks_claims_and_transactions_that_shrink_the_data():
     sizes = {"segment_bytes": 16 * KIB, "snapshot_log_bytes": 32 * KIB, "history_bytes": 16 * KIB}
     profile = Profile(nodes=1, value_bytes_max=5 * KIB, request_bytes=8 * KIB)

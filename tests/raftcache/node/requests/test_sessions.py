@@ -157,6 +157,7 @@ def test_a_session_that_is_kept_alive_outlives_a_paused_leader() -> None:
     assert is_alive(cluster, leader, session)
 
 
+@pytest.mark.slow
 def test_new_leader_resets_sessions_to_their_full_ttl() -> None:
     cluster, leader, others = ready()
     session = open_session(cluster, leader, 2_000)

@@ -281,6 +281,7 @@ def test_many_keys_share_few_watches(gateway, wire):
             assert waiter.read() == command(name, 1)
 
 
+@pytest.mark.slow
 def test_many_waiters_pop_in_order_and_a_few_at_a_time(endpoints, monkeypatch):
     in_flight = [0]
 
@@ -410,6 +411,7 @@ def test_a_pop_with_an_unknown_outcome_is_undone(endpoints, wire, monkeypatch):
         wait_until(lambda: contents(wire) == command(1, 2))
 
 
+@pytest.mark.slow
 def test_a_stop_finishes_its_pops_and_then_closes_waiters(endpoints, wire, monkeypatch):
     pops = Pops(monkeypatch)
     wire.ask("RPUSH", "b", 1, 2)
@@ -425,6 +427,7 @@ def test_a_stop_finishes_its_pops_and_then_closes_waiters(endpoints, wire, monke
     assert (contents(wire), holds(endpoints)) == (command(2), 0)
 
 
+@pytest.mark.slow
 def test_a_flush_drops_held_elements(endpoints, wire, monkeypatch):
     pops = Pops(monkeypatch)
     wire.ask("RPUSH", "b", 1)

@@ -197,6 +197,7 @@ def test_an_idle_poll_in_a_script_writes_nothing(cluster, streams):
     assert "collection" not in repr(cluster.writes)
 
 
+@pytest.mark.slow
 def test_deliveries_stay_small_after_a_refusal_until_the_backlog_ends(cluster):
     def delivered():
         return run(cluster.wire, "XREADGROUP GROUP g c STREAMS s >")[0].count(b"job")

@@ -378,6 +378,7 @@ def test_a_write_whose_saved_result_was_dropped_says_that_it_was_applied(wire, m
         assert all(one.startswith(b"-UNCERTAIN the write was applied") for one in replies[1:])
 
 
+@pytest.mark.slow
 def test_a_script_whose_conflict_was_dropped_does_not_succeed(wire, monkeypatch):
     """The result of a conflict has the present value, which may be too long to be saved."""
 

@@ -78,8 +78,8 @@ def test_neighboring_registers_are_joined_as_in_redis(compare, seed):
         compare(["SET", "source", source], ["PFMERGE", "k", "source"], ["GET", "k"])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("count", [0, 100, 5_000])
+@pytest.mark.slow
 def test_values_move_between_redis_and_the_gateway(wire, theirs, compare, count):
     for source, target in [(wire, theirs), (theirs, wire)]:
         source.ask_all([["DEL", "k"], ["PFADD", "k", *range(count)], ["PFCOUNT", "k"]])

@@ -199,6 +199,7 @@ def test_commands_are_answered_after_the_client_has_closed_its_half(gateway):
         assert wire.is_closed()
 
 
+@pytest.mark.slow
 def test_connections_continue_when_the_nodes_change_and_end_with_the_gateway(endpoints):
     with RedisGateway(endpoints) as gateway, gateway.wire() as wire:
         assert wire.ask("INCR", "changed") == b":1\r\n"

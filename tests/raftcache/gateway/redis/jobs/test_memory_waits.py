@@ -227,6 +227,7 @@ def test_a_generic_pattern_applies_only_beside_its_library(cluster, wire, write,
     assert not refuse_with_library_in(JOBS).startswith(b"-")
 
 
+@pytest.mark.slow
 def test_a_worker_that_repeats_its_waiting_write_on_a_new_connection_waits_again(cluster, wire):
     run(wire, "LPOP queue")
     start_waiting(cluster, wire, "LPUSH queue job")
@@ -242,6 +243,7 @@ def test_a_worker_that_repeats_its_waiting_write_on_a_new_connection_waits_again
     assert again.read() == ONE
 
 
+@pytest.mark.slow
 def test_a_scheduler_that_has_reconnected_may_requeue_its_remaining_jobs(cluster, wire):
     run(wire, "ZADD later 1 a 2 b 3 c")
     run(wire, "ZREM later a b c")

@@ -223,6 +223,7 @@ def test_scripts_of_two_gateways_count_each_call_once(gateway, wire, declared, c
     assert int(wire.ask("GET", "a").split()[1]) == len(counts)
 
 
+@pytest.mark.slow
 def test_scripts_with_overlapping_keys_do_not_block_each_other(gateway, wire):
     script = "redis.call('decr', KEYS[1]) redis.call('incr', KEYS[2])"
     pairs = ["ab", "ba", "bc", "cb", "ca", "ac"] * 2
@@ -236,6 +237,7 @@ def test_scripts_with_overlapping_keys_do_not_block_each_other(gateway, wire):
     assert wire.ask("MGET", *"abc") == b"*3\r\n" + b"$1\r\n0\r\n" * 3
 
 
+@pytest.mark.slow
 def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
     for key in "abcdef":
         wire.ask("SET", key, b"x" * 2**20)

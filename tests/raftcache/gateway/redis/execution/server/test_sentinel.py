@@ -79,6 +79,7 @@ def test_a_gateway_names_its_advertised_address(endpoints):
         assert wire.ask("SENTINEL", "sentinels", "any") == b"*0\r\n"
 
 
+@pytest.mark.slow
 def test_redis_py_switches_when_its_gateway_stops(endpoints, gateway):
     with (
         RedisGateway(endpoints) as first,
@@ -135,6 +136,7 @@ def test_ioredis_with_tls_leaves_a_gateway_without_a_majority(tmp_path):
                 process.kill()
 
 
+@pytest.mark.slow
 def test_a_gateway_is_the_primary_only_while_it_reaches_a_majority(unreliable):
     gateway, script = unreliable
     with gateway.wire() as asking, gateway.wire() as idle:
@@ -147,6 +149,7 @@ def test_a_gateway_is_the_primary_only_while_it_reaches_a_majority(unreliable):
         wait_until(lambda: asking.ask(*FIND) == command("127.0.0.1", gateway.redis_port))
 
 
+@pytest.mark.slow
 def test_without_a_majority_the_timeouts_of_a_pipeline_do_not_add_up(unreliable):
     gateway, script = unreliable
     script.is_cut_off = True
