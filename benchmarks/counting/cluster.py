@@ -172,7 +172,7 @@ class CountedCluster(RaftCache):
                     time.sleep(0.0002)
                     if not are_asleep():
                         continue
-                    ready = [is_ready for counts in self._counts for is_ready in counts.ready]
+                    ready = [threads > 0 for counts in self._counts for threads in counts.ready]
                     if any(ready):
                         permits[ready.index(True)].write(b"\0")
                         deadline = time.monotonic() + STUCK_SECONDS

@@ -58,7 +58,7 @@ class Control(_Shared):
 
 
 class Counts(_Shared):
-    """What a process has done, and which of its ``THREADS`` have input and wait for a permit.
+    """What a process has done, and how many threads of each kind have input and await a permit.
 
     ``due_ns`` is the time at which the latest wait of its main thread ends without input.
     """
@@ -68,7 +68,7 @@ class Counts(_Shared):
         ("bytecodes", ctypes.c_int64),
         ("iterations", ctypes.c_int64),
         ("due_ns", ctypes.c_int64),
-        ("ready", ctypes.c_bool * len(THREADS)),
+        ("ready", ctypes.c_int64 * len(THREADS)),
     )
 
 
@@ -129,9 +129,9 @@ class Probe:
                 self._control.stop_ns = NEVER_NS  # The benchmark was killed.
 
     def _await_permit(self, thread: int) -> None:
-        self._counts.ready[thread] = True
+        self._counts.ready[thread] += 1
         os.read(self._permits[thread], 1)
-        self._counts.ready[thread] = False
+        self._counts.ready[thread] -= 1
 
     def _on_call(self, frame: FrameType, _event: str = "", _argument: object = None) -> Any:
         if frame.f_code.co_filename.startswith(_OWN_FILES):
