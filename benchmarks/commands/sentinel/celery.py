@@ -1,6 +1,6 @@
 """Counts the Celery tasks that a failover loses, with this cache and with Redis and Sentinel.
 
-    benchmarks/run sentinel celery [--times 3] [--fault 10s] [--down-after 1s]
+    benchmarks/run sentinel celery [--times 3] [--fault 10s] [--down-after 2s]
 
 Each system has three servers that sync every write. One process sends up to 50 tasks of 30 ms per
 second, and a worker with two processes and ``acks_late`` runs them. The leader or primary is
@@ -10,6 +10,9 @@ so the two partitions are the same.
 
 A task is lost if it was accepted, has not run, and is not stored in the end. The pause is the
 longest time in which no task ended, from the fault until the sender stops.
+
+With ``--down-after 1s``, the Sentinels sometimes consider the healthy new primary down, and their
+second failover loses hundreds of tasks.
 """
 
 import argparse
@@ -130,7 +133,7 @@ def row(fault: str, system: str, results: list[Result]) -> str:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options."""
     parser.add_argument("--fault", type=to_seconds, default=10.0, metavar="10s")
-    add_shared_options(parser, times=3, down_after="1s")
+    add_shared_options(parser, times=3, down_after="2s")
 
 
 def main(given: argparse.Namespace) -> None:
