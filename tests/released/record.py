@@ -11,8 +11,10 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.redis_gateway import RedisGateway, single_node
 
+from .command_format import FORMAT_FILE, describe_format
 from .commands import describe_commands
 from .logs import FILE_NAME, record_logs
 from .pickles import record_pickles
@@ -67,6 +69,7 @@ if __name__ == "__main__":
     write_redis_replies(target / "redis.json")
     record_data(target)
     record_logs(target / FILE_NAME)
+    (target / FORMAT_FILE).write_text(json.dumps(describe_format(COMMAND_VERSION), indent=1) + "\n")
     record_pickles(target / "pickles.json")
     names = {"python": describe_modules(), "commands": describe_commands()}
     (target / "names.json").write_text(json.dumps(names, indent=1) + "\n")

@@ -22,6 +22,7 @@ COMMITS = {
     "0.3.0": "a5b116db",
     "0.4.0": "4d0cbda4",
     "0.5.0": "b23180ae",
+    "0.6.0": "afb8b07d",
 }
 """The commit of each release. The two previews of 0.1.0 report their version as 0.1.0."""
 RELEASES = list(COMMITS)

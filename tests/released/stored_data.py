@@ -194,6 +194,11 @@ def _write_version_9(tag: str) -> None:
     _send_to_gateway(["SELECT 7", *entries, *_commands(_CONSUMER_GROUPS, tag)])
 
 
+def _write_version_10() -> None:
+    """Store the flags of notifications, and a key that has expired before its write is applied."""
+    _send_to_gateway(["CONFIG SET notify-keyspace-events Ex", "SET overdue 1 PXAT 1"])
+
+
 @contextlib.contextmanager
 def _open_transaction() -> Iterator[None]:
     """Abort a large transaction, and keep another transaction open until the block ends."""
@@ -315,6 +320,7 @@ def _fill_state(cache: Client, _target: Path) -> None:
     _write_version_7("b")
     _write_version_8("b")
     _write_version_9("b")
+    _write_version_10()
 
 
 def _keep_output(command: str, name: str, target: Path) -> None:
