@@ -1,8 +1,10 @@
 """Exceptions of the orchestrator, each with the exit code of the command line."""
 
+import errno
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import ClassVar
 
 from raftcache.common.system.cluster_support import ADVICE_FOR_WINDOWS
@@ -119,12 +121,28 @@ class BadConfiguration(OrchestratorError):  # noqa: N818 - named for the fact
     exit_code = EXIT_CONFIGURATION
 
 
+class UnusablePath(BadConfiguration):
+    """The owner, the permissions or the mount of ``path`` do not allow the operation."""
+
+    def __init__(self, message: str, *, path: Path = Path(), hint: str = "") -> None:
+        super().__init__(message, hint=hint)
+        self.path = path
+
+
 class PortInUse(BadConfiguration):
     """Another program listens at a port of the cluster."""
 
 
 class RefusedToStart(BadConfiguration):
     """A node or the gateway ended at its start, for example because its port was just taken."""
+
+
+def file_error(error: OSError, hint: str = "") -> BadConfiguration:
+    """Convert an error of the operating system, and name its file if it has one."""
+    message = f"{error.filename}: {error.strerror}" if error.filename else f"{error.strerror}"
+    if error.filename and error.errno in {errno.EACCES, errno.EPERM, errno.EROFS}:
+        return UnusablePath(message, path=Path(str(error.filename)), hint=hint)
+    return BadConfiguration(message, hint=hint)
 
 
 def without_no_effect_claim(message: str) -> str:

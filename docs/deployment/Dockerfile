@@ -19,11 +19,11 @@ USER 10001:10001
 
 ENV RAFTCACHE_NODE_DATA=/data/node
 ENV RAFTCACHE_NODE_HTTP=127.0.0.1:7490
-# Clients, other nodes, and subscribers of events.
-EXPOSE 7400 7500 7600
+# Clients, other nodes, and subscribers of events; then Redis and HTTP of a whole cluster.
+EXPOSE 7400 7500 7600 7479 7480
 # The check asks the gateway of a whole cluster, or else the node. It bypasses the proxy that Docker
-# may set for all containers.
-HEALTHCHECK --start-period=30s \
+# may set for all containers. Before Docker 25, the first check also waits for the interval.
+HEALTHCHECK --interval=5s --retries=18 --start-period=30s \
     CMD ["python", "-c", "import os, urllib.request as r; \
     route = '7480/readyz' if os.path.exists('.cluster') else '7490/livez'; \
     r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:' + route)"]

@@ -45,7 +45,8 @@ def print_connection_hints(
     if has_tokens:
         console.say(f"tokens  {from_here(paths.tokens)}   {_use_of_tokens(state)}")
     console.say(f"try     {PROGRAM} set greeting hello && {PROGRAM} get greeting")
-    console.say(f"python  {_python_client(paths, state)}")
+    if not spec.plaintext:  # The nodes of a container can't be reached from outside.
+        console.say(f"python  {_python_client(paths, state)}")
     if state.redis:
         _print_redis(console, state, spec, token)
     return {

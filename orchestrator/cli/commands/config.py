@@ -9,7 +9,7 @@ import msgspec
 from raftcache.common.text.program import PROGRAM
 
 from ...display import counted, shell_word
-from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster
+from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster, file_error
 from ...hosting.config import FILE_NAME
 from ...hosting.config.characters import encoding_of
 from ...hosting.config.cluster_file import read_spec
@@ -172,6 +172,6 @@ def write_cluster_file(folder: Path, *, force: bool = False, plaintext: bool = F
     except FileExistsError:
         raise BadConfiguration(f"{path} exists", hint="--force replaces it") from None
     except OSError as error:
-        hint = "docker run --workdir /data ...   uses the volume instead" if plaintext else ""
-        raise BadConfiguration(f"{path}: {error.strerror}", hint=hint) from error
+        error.filename = path
+        raise file_error(error) from error
     return path

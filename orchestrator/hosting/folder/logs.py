@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from raftcache.common.formats.incidents import CrashParser, Incident, stamp_of
-from raftcache.common.process.log_tail import LogTail, rotated_files
+from raftcache.common.process.log_tail import WHOLE_FILE, LogTail, rotated_files
 
 from .paths import Paths
 
@@ -69,13 +69,38 @@ class CrashFollower:
         return [incident for incident in incidents if incident.process in names]
 
 
+class LogFollower:
+    """Reads what processes log from now on, also processes that are added later."""
+
+    def __init__(self, paths: Paths) -> None:
+        self._paths = paths
+        self._tails = {name: LogTail(paths.log(name)) for name in logging_programs(paths)}
+        self._tails[paths.supervisor_log.stem] = LogTail(paths.supervisor_log)
+        self._crashes = CrashFollower(paths)
+
+    def new_lines(self, names: list[str]) -> list[tuple[str, str]]:
+        """Return (name, line) for the lines of these processes since the previous call."""
+        for name in set(names) - set(self._tails):
+            self._tails[name] = LogTail(self._paths.log(name), WHOLE_FILE)
+        crashes = [(crash.process, crash.line) for crash in self._crashes.new_incidents(names)]
+        logs = {name: self._tails[name].new_lines() for name in names}
+        return [*crashes, *in_order_of_time(logs)]
+
+
+def logging_programs(paths: Paths) -> list[str]:
+    """Return the names of the nodes and the gateway, as far as they have a log."""
+    try:
+        files = set(paths.logs.glob("*.log")) - {paths.supervisor_log, paths.defects}
+    except OSError:
+        return []
+    return sorted(file.stem for file in files)
+
+
 def follow(paths: Paths, names: list[str]) -> Iterator[tuple[str, str]]:
     """Yield (name, line) for every new line, without an end."""
-    tails = [(name, LogTail(paths.log(name))) for name in names]
-    crashes = CrashFollower(paths)
+    follower = LogFollower(paths)
     while True:
-        yield from ((incident.process, incident.line) for incident in crashes.new_incidents(names))
-        logs = {name: list(tail.new_lines()) for name, tail in tails}
-        yield from in_order_of_time(logs)
-        if not any(logs.values()):
+        lines = follower.new_lines(names)
+        yield from lines
+        if not lines:
             time.sleep(POLL_SECONDS)

@@ -16,11 +16,12 @@ from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import IDENTITY_NAME, read_identity
 
 from ...admin.snapshots import save_backup
-from ...errors import BadConfiguration
+from ...errors import BadConfiguration, file_error
 from ...files import format_json
 from ...progress import ProgressNotes
 from ..folder.backups import backups_in, describe_folder
 from ..folder.offline_export import data_of_node, snapshot_stream
+from ..folder.permissions import close_to_others, is_open_to_others
 from ..processes.environment import program_environment
 from .options import NodeOptions
 
@@ -42,6 +43,9 @@ def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         run.mkdir(mode=0o700, exist_ok=True)
         _refuse_other_node(folder, options)
+        if is_open_to_others(run) and (run / SETTINGS).exists():
+            close_to_others(folder / STATE)
+            close_to_others(run)
         settings = node_settings(options)  # before the working directory changes
         if options.restore:
             notes = ProgressNotes(notify)
@@ -51,10 +55,8 @@ def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn
         (run / SETTINGS).write_bytes(format_json(settings))
         os.chdir(run)
     except OSError as error:
-        raise BadConfiguration(
-            f"{error.filename or folder}: {error.strerror}",
-            hint="--data names a folder that this user may write to",
-        ) from error
+        error.filename = error.filename or folder
+        raise file_error(error, "--data names a folder that this user may write to") from error
     os.umask(0o077)  # the socket for administration is for this user only
     arguments = [sys.executable, "-m", "raftcache.standalone", SETTINGS]
     sys.stdout.flush()
