@@ -50,20 +50,25 @@ def _cluster_without_file(call: CommandCall) -> Paths | None:
     file = call.options.file
     state = call.options.state
     here = working_folder()
-    if state is not None:
-        return None
     if file is not None:
-        folders = [] if os.path.lexists(file) else [Path(file).resolve().parent]
-    else:
-        folders = [] if here is None or read_variable(FILE_VARIABLE) else [here, *here.parents]
-    for folder in folders:
+        missing = Path(os.path.abspath(file))  # noqa: PTH100 - without `..`
+        folder = Path(os.path.abspath(state or missing.parent / STATE_NAME))  # noqa: PTH100
+        paths = Paths(folder, missing)  # Its state says whether that was the cluster's own file.
+        return paths if not missing.exists() and _has_cluster(paths) else None
+    if state is not None or here is None or read_variable(FILE_VARIABLE):
+        return None
+    for folder in (here, *here.parents):
         if (folder / FILE_NAME).is_file():
             break
         paths = Paths(folder / STATE_NAME, None)
-        if os.path.lexists(paths.cluster_json) or run_in(paths.run) is not None:
+        if _has_cluster(paths):
             call.console.note(f"this is the cluster of {paths.state}, which has no {FILE_NAME}")
             return paths
     return None
+
+
+def _has_cluster(paths: Paths) -> bool:
+    return os.path.lexists(paths.cluster_json) or run_in(paths.run) is not None
 
 
 def report_stop(console: Console, stopped: StopResult) -> int:
@@ -81,7 +86,7 @@ def report_stop(console: Console, stopped: StopResult) -> int:
         for leftover in left.found:
             console.say(f"  {leftover}")
     if stopped.wiped:
-        console.say("its data and logs are deleted")
+        console.say(stopped.deleted)
     console.document(
         ok=not left.found,
         stopped=stopped.stopped,

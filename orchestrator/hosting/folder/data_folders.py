@@ -1,14 +1,26 @@
 """Moves and deletes the data of stopped nodes, also if a folder is a volume of its own."""
 
 import errno
+import re
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 from raftcache.common.system.disk import sync_all
-from raftcache.storage.identity import IDENTITY_NAME
+from raftcache.errors import StorageError
+from raftcache.storage.files import OS_FILES
+from raftcache.storage.identity import IDENTITY_NAME, read_identity
 
+from ...display import shell_word
 from ...errors import BadConfiguration
 from ...files import sync_folder
+from .paths import access_denied
+
+_NODE_FOLDER = re.compile(r"n\d+|all\.recovering|[\w-]+\.(removed|damaged)-\d{8}T.*")
+_STORED_FILE = re.compile(r"identity|wal-\d+\.seg|snapshot-\d+-\d+|.*\.snapshot")
+_NODE_FILE = re.compile(
+    r"(identity|lock|claim)(\.tmp)?|(damaged-)?(wal|snapshot)-(\d{8}|\w+\.tmp).*"
+)
 
 
 def move_data(folder: Path, kept: Path) -> None:
@@ -32,18 +44,80 @@ def move_data(folder: Path, kept: Path) -> None:
 
 
 def delete_all(nodes: Path) -> None:
-    """Delete the folder with the data of all nodes. Volumes are emptied, and keep their paths."""
+    """Delete the data of all nodes. Volumes and links are emptied, and keep their paths."""
     discarded = nodes.with_name("discarded")
+    if discarded.is_symlink():
+        discarded.unlink()
     shutil.rmtree(discarded, ignore_errors=True)
-    is_renamed = nodes.is_dir() and _rename(nodes, discarded)
-    shutil.rmtree(discarded if is_renamed else nodes, ignore_errors=True)
-    if is_renamed and discarded.exists() and not has_files(discarded):
-        discarded.rename(nodes)
+    has_links = any(path.is_symlink() for path in (nodes, *node_folders(nodes)))
+    place = discarded if not has_links and nodes.is_dir() and _rename(nodes, discarded) else nodes
+    for folder in node_folders(place):
+        delete_folder(folder)
+    with suppress(OSError):  # It is a link or a volume, or it has one.
+        place.rmdir()
+    if place != nodes and place.exists():
+        place.rename(nodes)
 
 
-def has_files(folder: Path) -> bool:
-    """Return whether a folder has more than empty folders, such as empty volumes."""
-    return any(path.is_symlink() or not path.is_dir() for path in folder.rglob("*"))
+def delete_folder(folder: Path) -> None:
+    """Delete the folder of a node, or empty it if it is a volume or a link."""
+    for file in files_below(folder):
+        file.unlink(missing_ok=True)
+    shutil.rmtree(folder, ignore_errors=True)
+
+
+def node_folders(nodes: Path) -> list[Path]:
+    """Return the present and the kept folders of nodes. A linked folder may have other uses."""
+    return [path for path in _entries(nodes) if not nodes.is_symlink() or _is_node_folder(path)]
+
+
+def _is_node_folder(path: Path) -> bool:
+    with suppress(OSError, StorageError):
+        if (identity := read_identity(OS_FILES, str(path))) and identity.node_id == path.name:
+            return True
+    return _NODE_FOLDER.fullmatch(path.name) is not None
+
+
+def files_below(folder: Path) -> list[Path]:
+    """Return all files of a folder. If it is a link, return only the files that nodes write."""
+    if folder.is_file():
+        return [folder]
+    if folder.is_symlink():
+        return [path for path in _entries(folder) if _NODE_FILE.fullmatch(path.name)]
+    files = []
+    for path in _entries(folder):
+        files += files_below(path) if path.is_dir() and not path.is_symlink() else [path]
+    return files
+
+
+def stored_files(folder: Path) -> list[Path]:
+    """Return the identities, segments and snapshots in a folder."""
+    return [file for file in files_below(folder) if _STORED_FILE.fullmatch(file.name)]
+
+
+def _entries(folder: Path) -> list[Path]:
+    """List a folder; raise BadConfiguration if its content is unknown."""
+    try:
+        return sorted(path for path in folder.iterdir() if path.name != "lost+found")
+    except PermissionError as error:
+        raise access_denied(folder) from error
+    except OSError as error:
+        if folder.is_symlink():
+            raise BadConfiguration(
+                f"{folder} is a link to {folder.readlink()}, which can't be read: {error.strerror}",
+                hint=f"mount that disk, or give up its data:  rm {shell_word(folder)}",
+            ) from error
+        if error.errno != errno.ENOENT:
+            raise BadConfiguration(
+                f"{folder} can't be read: {error.strerror}",
+                hint="repair that disk, or move the folder away",
+            ) from error
+    return []
+
+
+def has_files(nodes: Path) -> bool:
+    """Return whether the nodes have more than empty folders, such as empty volumes."""
+    return any(files_below(folder) for folder in node_folders(nodes))
 
 
 def lacks_identity(folder: Path) -> bool:
@@ -57,7 +131,7 @@ def lacks_identity(folder: Path) -> bool:
 
 def data_files(folder: Path) -> list[Path]:
     """Return a node's files. Its identity is first, because no node starts with only the rest."""
-    files = [path for path in folder.iterdir() if path.is_file()] if folder.is_dir() else []
+    files = [path for path in files_below(folder) if path.parent == folder and path.is_file()]
     return sorted(files, key=lambda path: path.name != IDENTITY_NAME)
 
 

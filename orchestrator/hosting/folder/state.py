@@ -23,6 +23,7 @@ from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
 from ..config.spec import GATEWAY, PORT_BAND, Spec
 from ..processes.runs import belongs_to, run_in
+from .own_file import require_own_file
 from .paths import Paths, access_denied
 
 FORMAT = 1
@@ -37,6 +38,10 @@ UNREACHABLE_DATA_HINT = (
 """For a running cluster whose folder was deleted, and whose state can't be rebuilt."""
 
 
+class DamagedState(BadConfiguration):
+    """cluster.json can be read, but is not valid."""
+
+
 class ClusterState(ClusterInfo, kw_only=True):
     """The content of cluster.json."""
 
@@ -44,6 +49,8 @@ class ClusterState(ClusterInfo, kw_only=True):
     base_port: int
     base_port_auto: bool
     host: str
+    file: str = ""
+    """The cluster's own cluster.yaml, relative to the state folder; empty if it is unknown."""
     bootstrapped: bool = False
     """Whether all node directories were created; a directory that is lost later stays lost."""
     restoring: str = ""
@@ -164,7 +171,23 @@ def load(paths: Paths) -> ClusterState | None:
 
     Raises:
         BadConfiguration: the file can't be rebuilt, or has an unknown format.
+        OtherCluster: the user has named the cluster.yaml of another cluster.
     """
+    state = _read(paths)
+    if state is not None:
+        require_own_file(paths, state)
+    return state
+
+
+def load_if_intact(paths: Paths) -> ClusterState | None:
+    """Read the state for a wipe, which also deletes a damaged state."""
+    try:
+        return load(paths)
+    except DamagedState:
+        return None
+
+
+def _read(paths: Paths) -> ClusterState | None:
     try:
         state = msgspec.json.decode(paths.cluster_json.read_bytes(), type=ClusterState)
     except FileNotFoundError:
@@ -176,12 +199,12 @@ def load(paths: Paths) -> ClusterState | None:
     except msgspec.DecodeError as error:
         if (rebuilt := _rebuilt(paths)) is not None:
             return rebuilt
-        raise BadConfiguration(
+        raise DamagedState(
             f"{paths.cluster_json} is damaged: {error}",
             hint=f"restore a copy of it, or delete the data:  {PROGRAM} up --wipe",
         ) from error
     if state.format != FORMAT:
-        raise BadConfiguration(
+        raise DamagedState(
             f"{paths.cluster_json} has format {state.format}; this version supports {FORMAT}"
         )
     supervisor = state.supervisor

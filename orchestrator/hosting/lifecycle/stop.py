@@ -5,17 +5,22 @@ import shutil
 import signal
 import time
 from collections.abc import Callable
+from pathlib import Path
 
 import msgspec
 
 from raftcache.common.system.process_details import arguments_of
 from raftcache.common.system.process_state import Process, send
+from raftcache.common.system.unix_sockets import accepts_connections
 from raftcache.common.text.program import PROGRAM
 
+from ...display import from_here
 from ...errors import NoCluster
-from ..folder.data_folders import delete_all
+from ..folder.data_folders import delete_all, node_folders
+from ..folder.guard import require_disposable, require_visible
+from ..folder.own_file import require_own_file
 from ..folder.paths import Paths
-from ..folder.state import ClusterState, load_existing, locked, save_if_possible
+from ..folder.state import ClusterState, load, load_existing, locked, save_if_possible
 from ..processes.ports import is_free, is_used_by_others, owner_of
 from ..processes.process import command_line, processes_of_run, terminate, wait_gone
 from ..processes.runs import Run, find_runs, run_in
@@ -51,6 +56,8 @@ class StopResult(msgspec.Struct, frozen=True):
     leftovers: Leftovers
     seconds: float
     wiped: bool
+    deleted: str = ""
+    """Names the cluster and the folders that were wiped."""
 
 
 def stop_cluster(paths: Paths, *, wipe: bool = False) -> StopResult:
@@ -63,6 +70,7 @@ def stop_cluster(paths: Paths, *, wipe: bool = False) -> StopResult:
     """
     run = run_in(paths.run)
     if run is not None and run.deleted and not paths.cluster_json.exists():
+        require_own_file(paths, load(paths))
         return _end_out_of_reach(run)
     load_existing(paths)
     with locked(paths, "down"):
@@ -101,15 +109,20 @@ def end_run(paths: Paths, state: ClusterState, *, wipe: bool) -> StopResult:
     """Stop the cluster as `down` does; the caller holds the lock."""
     started = time.monotonic()
     supervisor = Supervisor(paths)
-    supervisor.is_running()  # raises an exception if it runs in another container
+    supervisor.is_running()  # raises an exception if it can't be inspected
     run = run_in(paths.run)
     if run is not None:
         state.run_id = run.run_id  # cluster.json may be outdated
+    else:
+        require_visible(paths, state.run_id)
+    if wipe:
+        require_disposable(paths, run_id=state.run_id)
+    deleted = describe_wipe(paths, state) if wipe else ""
     nodes, stubborn = _end_processes(state.run_id, run, supervisor.shutdown)
     _remove_sockets(paths)
-    paths.password.unlink(missing_ok=True)
     leftovers = _await_no_leftovers(paths, state)
     if not leftovers.found and paths.state.is_dir():
+        paths.password.unlink(missing_ok=True)
         state.run_id = ""
         state.supervisor = None
         save_if_possible(paths, state)
@@ -121,6 +134,7 @@ def end_run(paths: Paths, state: ClusterState, *, wipe: bool) -> StopResult:
         leftovers=leftovers,
         seconds=time.monotonic() - started,
         wiped=wipe and not leftovers.found,
+        deleted=deleted,
     )
 
 
@@ -161,14 +175,27 @@ def kill_leftovers(run_id: str) -> int:
     return count
 
 
-def delete_data(paths: Paths) -> None:
-    """Delete the data, logs and state of the cluster, but not the lock, which the caller holds."""
+def describe_wipe(paths: Paths, state: ClusterState | None) -> str:
+    """Return the message that says what a wipe has deleted; call this before the wipe."""
+    folders = (paths.nodes, *node_folders(paths.nodes))
+    places = [paths.state, *(folder.resolve() for folder in folders if folder.is_symlink())]
+    name = f"the cluster '{state.cluster}'" if state and state.cluster else "the old cluster"
+    return f"{name} in {', '.join(map(from_here, places))}: its data and logs are deleted"
+
+
+def delete_data(paths: Paths, *, only_of: str = "") -> None:
+    """Delete the data, logs and state of the cluster, but not the lock, which the caller holds.
+
+    Raises:
+        OrchestratorError: :func:`require_disposable` has refused, so nothing was deleted.
+    """
+    require_disposable(paths, only_of=only_of)
+    _remove_sockets(paths)
     # In this order, an interruption leaves either the whole cluster or nothing that looks like one.
-    sockets = paths.sockets
     paths.cluster_json.unlink(missing_ok=True)
     paths.token.unlink(missing_ok=True)
     delete_all(paths.nodes)
-    for folder in (sockets, paths.run, paths.logs):
+    for folder in (paths.run, paths.logs):
         shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -194,7 +221,7 @@ def _find_leftovers(paths: Paths, state: ClusterState) -> Leftovers:
             for node, what, port in state.ports()
             if not is_free(state.host, port) and not is_used_by_others(port, paths.run)
         ],
-        sockets=[f"socket {path}" for path in paths.socket_files()],
+        sockets=[f"socket {path}" for path in _own_sockets(paths)],
     )
 
 
@@ -203,8 +230,14 @@ def _describe_processes(run_id: str) -> list[str]:
     return [f"pid {process.pid}: {command_line(process.pid)}" for process in found]
 
 
+def _own_sockets(paths: Paths) -> list[Path]:
+    """Return the sockets of an ended run. A copied folder names the original's sockets in /tmp."""
+    is_shared = paths.sockets != paths.run and accepts_connections(paths.supervisor_socket)
+    return [] if is_shared else paths.socket_files()
+
+
 def _remove_sockets(paths: Paths) -> None:
-    for path in paths.socket_files():
+    for path in _own_sockets(paths):
         path.unlink(missing_ok=True)
     if paths.sockets != paths.run:
         with contextlib.suppress(OSError):  # not empty: then `_find_leftovers` reports it

@@ -5,13 +5,14 @@ the data from the other nodes. Once no node runs, the data is lost, and the next
 cluster.
 """
 
-import shutil
 from collections.abc import Callable
 
 from raftcache.common.text.program import PROGRAM
 
 from ...errors import BadConfiguration, UsageError
 from ..config.spec import Spec
+from ..folder.data_folders import delete_all
+from ..folder.guard import require_disposable
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, load, save
 from ..supervision.supervisor import Supervisor
@@ -36,7 +37,8 @@ def reset_if_data_lost(paths: Paths, spec: Spec, notify: Callable[[str], None]) 
     if state.durability != MEMORY or alive:
         return
     kill_leftovers(state.run_id)
-    shutil.rmtree(paths.nodes, ignore_errors=True)
+    require_disposable(paths, only_of=state.cluster_id)
+    delete_all(paths.nodes)
     paths.nodes.mkdir(mode=0o700, exist_ok=True)
     state.renew()
     save(paths, state)

@@ -1,7 +1,7 @@
 """Side effects of a membership change: admin requests, processes, files and directories."""
 
-import shutil
-from contextlib import closing
+from contextlib import closing, suppress
+from pathlib import Path
 
 from raftcache.common.text.program import PROGRAM
 from raftcache.status import Status
@@ -9,11 +9,12 @@ from raftcache.status import Status
 from ...admin.cluster import UP
 from ...admin.membership.requests import MembershipRequests
 from ...admin.observe.view import ClusterView
-from ...errors import Unfinished
+from ...errors import BadConfiguration, Unfinished
 from ...progress import polling
 from ..access import LocalAccess, observe_once
-from ..folder.data_folders import move_data
+from ..folder.data_folders import delete_folder, move_data
 from ..folder.fault_file import end_process_faults, follow_members
+from ..folder.guard import has_only_data_of
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, save
@@ -76,9 +77,9 @@ class MembershipEffects(MembershipRequests):
         if directory.is_dir() and not kept.exists():
             move_data(directory, kept)
         if ".removed-" in where:
-            for older in self._paths.nodes.glob(f"{name}.removed-*"):
+            for older in self._paths.nodes.glob(f"{name}.removed-????????T??????"):
                 if older != kept:
-                    shutil.rmtree(older, ignore_errors=True)
+                    self._delete_replica(older)
 
     def archived_path(self, where: str) -> str | None:
         """Return the path of an archived directory; None if there is none."""
@@ -87,7 +88,13 @@ class MembershipEffects(MembershipRequests):
 
     def delete_data(self, name: str) -> None:
         """Delete a node's directory."""
-        shutil.rmtree(self._paths.data(name), ignore_errors=True)
+        self._delete_replica(self._paths.data(name))
+
+    def _delete_replica(self, folder: Path) -> None:
+        """Delete a folder if it is provably of this cluster, whose other nodes have its data."""
+        with suppress(BadConfiguration, OSError):
+            if has_only_data_of(folder, self._state.cluster_id):
+                delete_folder(folder)
 
     def update_gateway(self) -> None:
         """Update the nodes in the settings of the gateway."""

@@ -31,9 +31,8 @@ def stopped_cluster(paths, snapshot, size):
     def create(durability):
         with ExitStack() as reservations, closing(read_export(str(snapshot))) as seed:
             spec = Spec(nodes=3, base_port=None)
-            state = new_cluster.create_from_snapshot(
-                paths, spec, size, seed, snapshot, reservations
-            )
+            state = new_cluster.new_cluster_state(paths, spec, size, reservations)
+            new_cluster.create_from_snapshot(paths, state, spec, seed, snapshot)
         state.durability = durability
         save(paths, state)
         return state, Spec(nodes=3, base_port=None, durability=durability)
