@@ -18,7 +18,7 @@ from orchestrator.cli.registry import AUDIENCES, GROUPS, WITH_ENDPOINTS
 from orchestrator.hosting.config import FILE_NAME
 from orchestrator.hosting.config.example import example
 from orchestrator.hosting.config.schema import schema
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from .api_reference import COLUMNS, api
 
@@ -97,7 +97,7 @@ def _command(name: str, usage: str) -> str:
     return "\n".join(
         [
             f"### {name}\n",
-            f"`{parser.usage if rows else f'{PROGRAM} {usage}'}`\n",
+            f"`{parser.usage if rows else f'{PROGRAM_NAME} {usage}'}`\n",
             textwrap.fill(_marked(description), COLUMNS, break_on_hyphens=False) + "\n",
             *table,
             f"```sh example\n{first_examples}\n```\n",

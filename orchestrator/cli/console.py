@@ -10,7 +10,7 @@ import sys
 from collections.abc import Sequence
 from typing import Any
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 SCHEMA = 1
 
@@ -127,7 +127,7 @@ class Console:
                 ok=False, error=code, message=message, hint=hint, exit_code=exit_code, **more
             )
             return
-        lines = [f"{PROGRAM}: {message}", *(f"  {line}" for line in hint.splitlines())]
+        lines = [f"{PROGRAM_NAME}: {message}", *(f"  {line}" for line in hint.splitlines())]
         try:
             self._write_error("\n".join(lines))
         except BrokenPipeError:

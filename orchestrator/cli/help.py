@@ -2,12 +2,12 @@
 
 from collections.abc import Collection
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from ..documentation import find_page
 from .registry import AUDIENCES, EVERYDAY, GROUPS, LISTED, WITH_ENDPOINTS
 
-_USAGE = f"usage: {PROGRAM} [--file FILE | --endpoints HOST,...] [--json] COMMAND ..."
+_USAGE = f"usage: {PROGRAM_NAME} [--file FILE | --endpoints HOST,...] [--json] COMMAND ..."
 _USAGE_COLUMNS = 18
 
 
@@ -44,7 +44,7 @@ exit codes: 0 success; 1 degraded, not found, or a check failed; 2 unknown
 whether a write happened; 64 usage; 69 no cluster or no quorum; 75 not finished,
 and safe to repeat; 78 invalid configuration.
 
-{PROGRAM} COMMAND --help prints all options of a command, with examples.
+{PROGRAM_NAME} COMMAND --help prints all options of a command, with examples.
 documentation: {find_page("README.md")}
 """
 
@@ -52,11 +52,11 @@ documentation: {find_page("README.md")}
 def credentials_help() -> str:
     """Return the page of ``credentials --help``."""
     return f"""\
-usage: {PROGRAM} credentials COMMAND DIR ...
+usage: {PROGRAM_NAME} credentials COMMAND DIR ...
 
 {_table(GROUPS["authentication"])}
 
-{PROGRAM} credentials COMMAND --help prints all options, with examples.
+{PROGRAM_NAME} credentials COMMAND --help prints all options, with examples.
 """
 
 

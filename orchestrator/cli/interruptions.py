@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from types import FrameType
 from typing import NamedTuple
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 
 from .command import CommandCall
 
@@ -23,11 +23,18 @@ class Advice(NamedTuple):
 
 
 _REPEAT = "the same command completes it"
-_STATUS = f"{PROGRAM} status   shows the state of every node"
-_WRITE = Advice("the write may have taken effect", f"{PROGRAM} get KEY   shows the value")
 _CREDENTIALS = Advice(
-    "the change may be incomplete", f"{PROGRAM} credentials list DIR   shows the valid credentials"
+    "the change may be incomplete",
+    f"{PROGRAM_NAME} credentials list DIR   shows the valid credentials",
 )
+
+
+def _status() -> str:
+    return f"{PROGRAM} status   shows the state of every node"
+
+
+def _write(_call: CommandCall) -> Advice:
+    return Advice("the write may have taken effect", f"{PROGRAM} get KEY   shows the value")
 
 
 def _up(call: CommandCall) -> Advice | None:
@@ -53,8 +60,8 @@ def _restart(call: CommandCall) -> Advice:
 def _fault(undo: str) -> Callable[[CommandCall], Advice]:
     def advise(call: CommandCall) -> Advice:
         if call.options.duration is not None:
-            return Advice("the fault is not in effect any more", _STATUS)
-        return Advice("the fault may be in effect", f"{_STATUS}\n{PROGRAM} {undo}   undoes it")
+            return Advice("the fault is not in effect any more", _status())
+        return Advice("the fault may be in effect", f"{_status()}\n{PROGRAM} {undo}   undoes it")
 
     return advise
 
@@ -63,11 +70,11 @@ def _membership(call: CommandCall) -> Advice:
     from ..hosting.folder.state import load
 
     if call.remote is not None:
-        return Advice("the cluster may still make the change", _STATUS)
+        return Advice("the cluster may still make the change", _status())
     paths = call.paths_if_any
     state = None if paths is None else load(paths)
     if state is None or state.change is None:
-        return Advice("no change is half done, but not all may have been made", _STATUS)
+        return Advice("no change is half done, but not all may have been made", _status())
     remedy = f"{PROGRAM} status   completes or undoes it, and shows the nodes"
     return Advice(f"`{state.change.words}` is unfinished", remedy)
 
@@ -87,14 +94,14 @@ def _queue(call: CommandCall) -> Advice | None:
 
 def _delete(call: CommandCall) -> Advice:
     if call.options.prefix is None:
-        return _WRITE
+        return _write(call)
     return Advice("only some of the keys may have been deleted", _REPEAT)
 
 
 ADVICE: dict[str, Advice | Callable[[CommandCall], Advice | None]] = {
     "up": _up,
     "down": _down,
-    "start": Advice(
+    "start": lambda _: Advice(
         "not all nodes may be running yet", f"{PROGRAM} start   starts the other nodes"
     ),
     "restart": _restart,
@@ -105,16 +112,18 @@ ADVICE: dict[str, Advice | Callable[[CommandCall], Advice | None]] = {
     **dict.fromkeys(("partition", "isolate", "link"), _fault("heal")),
     "heal": Advice("links may still have faults", _REPEAT),
     **dict.fromkeys(("add", "remove", "replace", "scale"), _membership),
-    "transfer": Advice("the leader may have changed", _STATUS),
+    "transfer": lambda _: Advice("the leader may have changed", _status()),
     "snapshot": _snapshot,
     "recover": Advice("the recovery is incomplete, and the old data is kept", _REPEAT),
     "export": Advice("the export is incomplete", _REPEAT),
     "import": Advice("only some of the keys may have been written", _REPEAT),
-    **dict.fromkeys(("set", "incr", "append", "copy"), _WRITE),
-    "expire": _WRITE._replace(remedy=f"{PROGRAM} ttl KEY   shows when the key expires"),
+    **dict.fromkeys(("set", "incr", "append", "copy"), _write),
+    "expire": lambda call: _write(call)._replace(
+        remedy=f"{PROGRAM} ttl KEY   shows when the key expires"
+    ),
     "delete": _delete,
     "queue": _queue,
-    "init": Advice("cluster.yaml may not be written", f"{PROGRAM} check   checks it"),
+    "init": lambda _: Advice("cluster.yaml may not be written", f"{PROGRAM} check   checks it"),
     "render": Advice(
         "not all files may be written", "the same command with --force writes all files"
     ),

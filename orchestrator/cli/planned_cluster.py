@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 from raftcache.settings import LIVE_SETTINGS
 from raftcache.status import Status
 
@@ -58,7 +58,7 @@ class PlannedCluster(NamedTuple):
         else:
             findings.warn(
                 "no Redis gateway is connected to these nodes, so Redis clients can't connect "
-                f"yet. Run `{PROGRAM} gateway --redis HOST:PORT` with the same --endpoints"
+                f"yet. Run `{PROGRAM_NAME} gateway --redis HOST:PORT` with the same --endpoints"
             )
 
     def with_gateway(self, suggested: Spec) -> Spec:
@@ -113,7 +113,7 @@ def find_planned_cluster(call: CommandCall) -> PlannedCluster:
     paths = call.paths_if_any
     if paths is None or paths.file is None:
         spec = parse_spec(example().encode()).spec
-        return PlannedCluster(spec, f"the settings that `{PROGRAM} init` writes")
+        return PlannedCluster(spec, f"the settings that `{PROGRAM_NAME} init` writes")
     file = read_file(paths.file)
     spec = parse_spec(file, paths.file.name).spec
     # A gateway may have been started by hand.
@@ -144,7 +144,9 @@ def _running_spec(statuses: list[Status]) -> Spec | None:
 
 
 def _describe_new_file(suggested: Spec, names: list[str]) -> str:
-    action = f"there is no {FILE_NAME} yet. `{PROGRAM} init` writes one with the following settings"
+    action = (
+        f"there is no {FILE_NAME} yet. `{PROGRAM_NAME} init` writes one with the following settings"
+    )
     if names:
         action += f", except for {' and '.join(names)}, which you must change in it"
     return _paragraphs(action, lines_of(suggested, _FOR_REDIS_CLIENTS))

@@ -7,9 +7,8 @@ from typing import TYPE_CHECKING
 from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.discovery import ENDPOINTS_VARIABLE
 from raftcache.common.process.environment import read_variable
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 
-from ..display import shell_word
 from ..errors import OrchestratorError, UsageError
 from ..hosting.folder.paths import NoClusterFile, Paths, locate
 from .console import Console
@@ -19,8 +18,6 @@ if TYPE_CHECKING:
     from ..admin.remote.access import RemoteAccess
 
 FLAG = "--endpoints"
-_COMMAND = re.compile(rf"(?<![^\s`]){PROGRAM} (?!node\b)([a-z]+)")
-"""A suggested command for a cluster; `node` runs on any host."""
 
 
 def endpoints_of(text: str) -> tuple[str, ...]:
@@ -72,7 +69,7 @@ def explain_missing_file(error: OrchestratorError, verb: str) -> None:
     """Say how to name a cluster of other hosts, or that the command is not for such a cluster."""
     if verb in WITH_ENDPOINTS:
         error.hint += (
-            f"\n{PROGRAM} {verb} {FLAG} HOST   for nodes that `raftcache node` has started"
+            f"\n{PROGRAM_NAME} {verb} {FLAG} HOST   for nodes that `raftcache node` has started"
         )
     elif read_variable(ENDPOINTS_VARIABLE).strip():
         reason, hint = _local_only(verb, ENDPOINTS_VARIABLE)
@@ -87,23 +84,20 @@ def _local_only(verb: str, source: str) -> tuple[str, str]:
     )
 
 
-def hint_for(remote: "RemoteAccess", hint: str) -> str:
-    """Return advice for this cluster: without commands for clusters of this host."""
-    lines = []
-    for line in hint.splitlines():
-        found = _COMMAND.search(line)
-        if found is None:
-            lines.append(line)
-        elif found[1] in WITH_ENDPOINTS:
-            lines.append(line.replace(found[0], f"{found[0]}{_endpoints_option(remote)}", 1))
-    return "\n".join(lines)
+def cluster_options(options: argparse.Namespace) -> dict[str, str]:
+    """Return the options by which the user has selected the cluster, with their values."""
+    given = {"--file": options.file, "--state": options.state}
+    if options.endpoints is not None:
+        given[FLAG] = ",".join(endpoint.removeprefix("tcp://") for endpoint in options.endpoints)
+    given["--key"] = options.key_file
+    return {option: value for option, value in given.items() if value is not None}
 
 
-def _endpoints_option(remote: "RemoteAccess") -> str:
-    if remote.source != FLAG:
-        return ""
-    places = ",".join(endpoint.removeprefix("tcp://") for endpoint in remote.seeds)
-    return f" {FLAG} {shell_word(places)}"
+def without_local_commands(hint: str) -> str:
+    """Leave out the lines that suggest a command which only a cluster of this host has."""
+    command = re.compile(rf"(?<![^\s`]){re.escape(str(PROGRAM))} ([a-z]+)")
+    usable = {*WITH_ENDPOINTS, "node"}  # `node` runs on any host.
+    return "\n".join(line for line in hint.splitlines() if usable.issuperset(command.findall(line)))
 
 
 def _from_variable(named: str) -> tuple[str, ...]:

@@ -27,7 +27,7 @@ from raftcache.common.formats.key_files import (
     read_node_keys,
     read_trusted,
 )
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 from raftcache.errors import KeyFileError
 from raftcache.protocol.join import is_node_name
 
@@ -72,8 +72,8 @@ class CredentialFolder:
         if (path / TRUSTED_FILE).exists():
             raise BadConfiguration(
                 f"{path} has credentials already",
-                hint=f"{PROGRAM} credentials list {path}   shows them\n"
-                f"{PROGRAM} credentials add {path} NAME   adds a credential",
+                hint=f"{PROGRAM_NAME} credentials list {path}   shows them\n"
+                f"{PROGRAM_NAME} credentials add {path} NAME   adds a credential",
             )
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         cluster, admin = new_pair(), new_pair()
@@ -129,7 +129,7 @@ class CredentialFolder:
         """
         keys = self._keys_of(name)
         if proceed != (len(keys) > 1):
-            command = f"{PROGRAM} credentials replace {self.path} {name}"
+            command = f"{PROGRAM_NAME} credentials replace {self.path} {name}"
             if proceed:
                 raise UsageError(f"the credential of {name} is not being replaced", hint=command)
             raise UsageError(
@@ -238,7 +238,7 @@ class CredentialFolder:
         if name in self.trusted.nodes or name in self.trusted.clients:
             raise UsageError(
                 f"{self.path} has a credential of {name} already",
-                hint=f"{PROGRAM} credentials replace {self.path} {name}   replaces it",
+                hint=f"{PROGRAM_NAME} credentials replace {self.path} {name}   replaces it",
             )
 
     def _check_known(self, name: str) -> None:

@@ -3,7 +3,7 @@
 import secrets
 from pathlib import Path
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 
 from ...display import counted
 from ...documentation import find_page
@@ -66,7 +66,7 @@ def run_chaos(call: CommandCall) -> int:
             raise UsageError(f"`chaos list` takes no '{options.scenario[:40]}'")
         return _list(call)
     if options.scenario is None:
-        raise UsageError("which scenario?", hint=f"{PROGRAM} chaos list   lists the scenarios")
+        raise UsageError("which scenario?", hint=f"{PROGRAM_NAME} chaos list   lists the scenarios")
     file = find(options.scenario)
     scenario = read_scenario(file)
     if options.what == "show":

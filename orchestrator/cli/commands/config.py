@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 
 from ...display import counted, shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster, file_error
@@ -52,7 +52,7 @@ def recognise(path: Path) -> Literal["spec", "history"]:
     if b"\0" in head and encoding_of(head) == "utf-8-sig":
         raise BadConfiguration(
             f"{path} is not text: neither a cluster.yaml nor a recorded history",
-            hint=f"{PROGRAM} check   without a file checks the cluster.yaml of this folder",
+            hint=f"{PROGRAM_NAME} check   without a file checks the cluster.yaml of this folder",
         )
     first, _, _ = head.partition(b"\n")
     return "history" if first.startswith(b"{") and b'"history"' in first else "spec"
@@ -81,7 +81,7 @@ def run_check(call: CommandCall) -> int:
     else:
         found = call.paths.file
         if found is None:
-            raise NoCluster("there is no cluster.yaml here", hint=f"{PROGRAM} check FILE")
+            raise NoCluster("there is no cluster.yaml here", hint=f"{PROGRAM_NAME} check FILE")
         path = found
     if recognise(path) == "history":
         return _check_history(call, path)

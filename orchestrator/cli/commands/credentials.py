@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from ...errors import UsageError
 from ...hosting.credentials import CLUSTER, CredentialFolder
@@ -122,7 +122,7 @@ def run_credentials_replace(call: CommandCall) -> None:
             )
     if step != "removed":
         call.console.say(
-            f"then run  {PROGRAM} credentials replace {folder.path} {options.name} --next"
+            f"then run  {PROGRAM_NAME} credentials replace {folder.path} {options.name} --next"
         )
     call.console.document(name=options.name, step=step, advice=advice)
 

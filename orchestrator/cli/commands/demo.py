@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from ...display import from_here
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, UsageError
@@ -88,10 +88,10 @@ def _list(console: Console) -> int:
     from ...verification.demo.lessons.catalogue import LESSONS
 
     rules = [(listed.rule, listed.name) for listed in LESSONS if listed.rule]
-    console.say(f"Lessons, for `{PROGRAM} demo LESSON`:")
+    console.say(f"Lessons, for `{PROGRAM_NAME} demo LESSON`:")
     for lesson in LESSONS:
         console.say(f"  {console.paint(lesson.name, 'bold')}\n    {lesson.about}")
-    console.say(f"\nRules to switch off, for `{PROGRAM} demo --break RULE`:")
+    console.say(f"\nRules to switch off, for `{PROGRAM_NAME} demo --break RULE`:")
     for rule, name in rules:
         console.say(f"  {console.paint(rule.name, 'bold')}, in {name}\n    {rule.about}")
     console.document(
@@ -114,7 +114,7 @@ def _choose(name: str | None, broken: str | None) -> "tuple[Lesson, Rule | None]
     if name not in {None, lesson.name}:
         raise UsageError(
             f"the lesson {name} does not show the rule {broken}",
-            hint=f"{PROGRAM} demo --break {broken}   runs {lesson.name}",
+            hint=f"{PROGRAM_NAME} demo --break {broken}   runs {lesson.name}",
         )
     return lesson, lesson.rule
 
@@ -138,7 +138,7 @@ def _lesson(call: CommandCall, lesson: "Lesson", broken: "Rule | None") -> int:
         raise BadConfiguration(f"{path}: {error.strerror}") from error
     console.say(f"\nreport: {from_here(path)}")
     if lesson.rule and not broken:
-        console.say(f"without its rule: {PROGRAM} demo --break {lesson.rule.name}")
+        console.say(f"without its rule: {PROGRAM_NAME} demo --break {lesson.rule.name}")
     console.document(
         ok=is_ok,
         lesson=lesson.name,

@@ -25,7 +25,6 @@ from ...progress import ProgressNotes
 from ..command import CommandCall, argument, command, number, request_timeout, switch
 from ..console import Console, agrees, columns, has_width, one_line
 from ..fence import FENCE, open_client
-from ..target import hint_for
 from .inspect import collect, show
 from .inspect.tables import is_called, print_queue_table, queue_command
 
@@ -202,7 +201,7 @@ def _list_failed(call: CommandCall, admin: QueueAdmin) -> int:
         if (options.name + options.namespace).isprintable():
             start = queue_command(options.name, options.namespace)
             hint = f"{start} retry   requeues the failed jobs; add IDs to select jobs"
-            console.say("\n" + (hint_for(call.remote, hint) if call.remote else hint))
+            console.say(f"\n{hint}")
     return EXIT_OK
 
 

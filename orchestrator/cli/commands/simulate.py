@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from raftcache.common.system.host import usable_processors
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from ...display import counted, from_here
 from ...documentation import find_page
@@ -109,7 +109,9 @@ def run_simulate(call: CommandCall) -> int:
     if given.seed is not None and given.seeds is None and given.minutes is None:
         return _one(call, given.seed, options)
     if given.trace:
-        raise UsageError("--trace is for one seed", hint=f"{PROGRAM} simulate --seed N --trace")
+        raise UsageError(
+            "--trace is for one seed", hint=f"{PROGRAM_NAME} simulate --seed N --trace"
+        )
     return _many(call, options)
 
 
@@ -297,7 +299,7 @@ def _changes_in_words(options: RunOptions) -> str:
 
 def how_to_repeat(outcome: Outcome, options: RunOptions) -> str:
     """Return the command that repeats a run."""
-    parts = [PROGRAM, "simulate", "--seed", str(outcome.seed)]
+    parts = [PROGRAM_NAME, "simulate", "--seed", str(outcome.seed)]
     if options.profile != "swarm":
         parts += ["--profile", options.profile]
     if options.changes:

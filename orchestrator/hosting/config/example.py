@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from .spec import PASSWORD_VARIABLE
 
 _TEXT: Final = f"""\
-# `{PROGRAM} up` starts it. More settings: docs/reference/configuration.md
+# `{PROGRAM_NAME} up` starts it. More settings: docs/reference/configuration.md
 cluster: demo
 nodes: 3                        # 3 nodes tolerate one failure, 5 tolerate two
 base_port: 7400                 # node k is at base_port + k; auto: free ports

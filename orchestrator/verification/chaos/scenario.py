@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 from raftcache.protocol.fault_rules import FaultRule
 
 from ...errors import BadConfiguration, UsageError
@@ -164,7 +164,7 @@ def find(text: str) -> Path:
         guess = f"; did you mean {near[0]}?" if near else ""
         raise UsageError(
             f"no scenario is called '{text[:40]}'{guess}",
-            hint=f"{PROGRAM} chaos list   lists the scenarios; for a file of your own, include"
+            hint=f"{PROGRAM_NAME} chaos list   lists the scenarios; for a file of your own, include"
             " .yaml",
         )
     return SHIPPED / f"{text}.yaml"

@@ -3,7 +3,7 @@
 from importlib.util import find_spec
 from typing import Final
 
-from raftcache.common.text.program import IS_INSTALLED, PROGRAM
+from raftcache.common.text.program import IS_INSTALLED, PROGRAM_NAME
 
 NEWEST_PYTHON: Final = "3.14"
 """The newest Python for which lupa has wheels. pyproject.toml and bin/launch.sh repeat it."""
@@ -12,7 +12,7 @@ _PIP: Final = "pip" if IS_INSTALLED else "pip --python .venv/bin/python"
 _OTHER_PYTHON: Final = (
     f"install raftcache[cluster] with Python {NEWEST_PYTHON}"
     if IS_INSTALLED
-    else f"install Python {NEWEST_PYTHON}, run `{PROGRAM} down`, and delete .venv"
+    else f"install Python {NEWEST_PYTHON}, run `{PROGRAM_NAME} down`, and delete .venv"
 )
 NO_LUA: Final = (
     "Lua scripts can't run, because the Python package lupa is not installed."

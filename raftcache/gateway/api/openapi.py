@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.responses import ErrorDocument, words_of
@@ -189,7 +189,7 @@ def _document(routes: Sequence[Route], *, needs_tokens: bool) -> Json:
                 "token": {
                     "type": "http",
                     "scheme": "bearer",
-                    "description": f"A token, as `{PROGRAM} up` explains.",
+                    "description": f"A token, as `{PROGRAM_NAME} up` explains.",
                 }
             },
         },

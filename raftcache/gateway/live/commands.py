@@ -79,7 +79,7 @@ async def run(context: LiveContext, call: RouteCall) -> Done:
     arguments = _arguments(context, name, wanted.nodes)
     with context.events.processes.killing(wanted.nodes if name == "kill" else ()):
         await context.command.run(arguments)
-    return Done(shlex.join([PROGRAM, *arguments]))
+    return Done(f"{PROGRAM} {shlex.join(arguments)}")
 
 
 def _names(context: LiveContext) -> list[str]:

@@ -4,7 +4,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import Final
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.api.fences import FenceQuery
 from raftcache.gateway.api.routes import EVENTS, OK, Content, Route
@@ -125,7 +125,7 @@ LIVE_ROUTES: Final = (
             OK: Content(
                 "The command as it is typed in a terminal.",
                 type=commands.Done,
-                example={"command": f"{PROGRAM} kill n1"},
+                example={"command": f"{PROGRAM_NAME} kill n1"},
             )
         },
     ),

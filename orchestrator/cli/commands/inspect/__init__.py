@@ -22,7 +22,6 @@ from raftcache.monitoring.inspection.steps import (
 from ....errors import TryAgain, UsageError
 from ....progress import ProgressNotes
 from ...command import CommandCall, argument, command, number, request_timeout, to_seconds
-from ...target import hint_for
 from . import tables
 
 _PRINTERS: dict[str, Callable[..., None]] = {
@@ -99,7 +98,7 @@ def show(call: CommandCall, topic: str, steps: Any, limit: int) -> None:
     else:
         _PRINTERS[topic](call.console, report, limit)
         if topic == "queues" and (hints := "\n".join(tables.failure_hints(report))):
-            call.console.say("\n" + (hint_for(call.remote, hints) if call.remote else hints))
+            call.console.say(f"\n{hints}")
 
 
 def _steps(call: CommandCall) -> Any:

@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 from raftcache.monitoring.narration.elections import Election
 
 from ....display import counted, shell_word
@@ -183,7 +183,7 @@ def create_runs(runs: Path) -> None:
         runs.mkdir(parents=True, exist_ok=True)
         ignore = runs / ".gitignore"
         if not ignore.exists():
-            ignore.write_text(f"# Created by {PROGRAM} for the results of its runs.\n*\n")
+            ignore.write_text(f"# Created by {PROGRAM_NAME} for the results of its runs.\n*\n")
     except OSError as error:
         raise BadConfiguration(f"{error.filename}: {error.strerror}") from error
 

@@ -8,16 +8,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.cli.command import CommandCall
 from orchestrator.cli.console import Console
 from orchestrator.cli.dispatch import build_parser, find_command, run
 from orchestrator.cli.registry import ENTRIES, WITH_ENDPOINTS
-from orchestrator.cli.target import hint_for, require_remote_command
+from orchestrator.cli.target import require_remote_command, without_local_commands
 from orchestrator.errors import TryAgain, UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import locate
 from orchestrator.hosting.folder.state import new_state, save
+from raftcache.common.text.program import PROGRAM
 from tests.support.nowhere import NOWHERE
 from tests.support.shell import run_here
 
@@ -123,15 +123,13 @@ def test_a_wrong_variable_is_named(monkeypatch):
     assert "RAFTCACHE_ENDPOINTS: 'http://n1' is the address of a gateway" in err
 
 
-def test_advice_is_for_the_cluster_at_the_endpoints() -> None:
-    hint = "bin/cluster start   starts it\nbin/cluster status   shows more\ncheck the disk"
+@pytest.mark.parametrize("options", [{}, {"--endpoints": "[::1]:7400", "--key": "my key"}])
+def test_advice_is_for_the_cluster_at_the_endpoints(options):
+    with PROGRAM.selecting(options):
+        local = f"{PROGRAM} start   starts it\n{PROGRAM} snapshot save FILE && {PROGRAM} down"
+        usable = f"{PROGRAM} status   shows more\ncheck the disk"
 
-    by_option = hint_for(RemoteAccess([OTHER], "--endpoints"), hint)
-    by_variable = hint_for(RemoteAccess([OTHER], "RAFTCACHE_ENDPOINTS"), hint)
-
-    shown = f"bin/cluster status --endpoints {NOWHERE}   shows more\ncheck the disk"
-    assert by_option == shown
-    assert by_variable == "bin/cluster status   shows more\ncheck the disk"
+        assert without_local_commands(f"{local}\n{usable}") == usable
 
 
 @pytest.mark.parametrize("verb", ["kill", "restart", "logs"])
