@@ -7,6 +7,7 @@ node can continue the snapshot or the log of another. The most up-to-date result
 Nothing here changes or locks a directory.
 """
 
+import errno
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
@@ -14,7 +15,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from raftcache.errors import RaftCacheError
+from raftcache.errors import CorruptRecord, RaftCacheError
 from raftcache.raft.configuration import Configuration, decode_configuration, majority, server_id_of
 from raftcache.raft.types import Entry, EntryKind, Index, Term
 
@@ -26,9 +27,18 @@ from .recovery import Recovery
 from .snapshot_catalog import SnapshotCatalog
 from .snapshot_file import StoredSnapshot
 from .wal import decode_batches
-from .wal_format import SECTOR_BYTES, decode_segment_header, segment_name, segment_number
+from .wal_format import (
+    SECTOR_BYTES,
+    decode_segment_header,
+    segment_check,
+    segment_name,
+    segment_number,
+)
 from .wal_index import SegmentSummary, WalBatch
-from .wal_reader import LogReplay, intact_frames
+from .wal_reader import LogReplay, intact_frames, segment_check_of_frames
+
+_DAMAGE = {"ENOENT", "ENOTDIR", "EISDIR", "EINVAL", "EIO", "EBADMSG", "EUCLEAN"}
+"""After any other error of the system, such as a missing permission, a file may be sound."""
 
 
 class Position(NamedTuple):
@@ -136,13 +146,15 @@ class Directory(NamedTuple):
     boot_id: str
     has_diverged: bool = False
     """Whether the state of its node was wrong, so that its snapshots must not be used."""
+    node_id: str = ""
+    """The node that it belonged to, if the directory is given by another name."""
 
 
 def salvage(directories: Mapping[str, Directory], notify: Callable[[str], None]) -> Salvage:
     """Read the directories, which are given by node, and combine what is sound in them.
 
     Raises:
-        OtherFormat, PermissionError: a file can't be read, although it may be sound.
+        RaftCacheError, OSError: a file can't be read, although it may be sound.
     """
     findings = {}
     for name, directory in directories.items():
@@ -170,12 +182,12 @@ def _combine(base: Position, parts: list[LogPart]) -> LogPart:
 
 def _check(directory: Directory, name: str) -> Findings:
     """Check a directory as the start of its node does, and find its newest sound snapshot."""
-    files, path, cluster_id, boot_id, has_diverged = directory
+    files, path, cluster_id, boot_id, has_diverged, node_id = directory
     found = Findings()
     if has_diverged:
         return found
     with _tolerating_damage():
-        found.identity = check_owner(files, path, cluster_id, name, None)
+        found.identity = check_owner(files, path, cluster_id, node_id or name, None)
         refuse_lost_state(path, found.identity, boot_id)
         recovered = Recovery(files, path, found.identity, may_lack_snapshot=True).check()
         found.lacks_snapshot = recovered.lacks_snapshot
@@ -206,6 +218,8 @@ class _LogReader:
         """The present part; None after damage, until a frame shows the position in the log."""
         self._next_frame: tuple[int, int] | None = None
         """The number and the chained checksum of the frame that continues the log."""
+        self._is_of_cluster = found.identity is not None or found.snapshot is not None
+        """Whether an intact file has shown that the directory belongs to the cluster."""
 
     def read(self) -> None:
         with _tolerating_damage():
@@ -217,13 +231,22 @@ class _LogReader:
 
     def _read_segment(self, path: str) -> None:
         data = read_file(self._directory.files, path, bytes_max=2**31)
-        header = decode_segment_header(data[:SECTOR_BYTES], path)
-        if header.cluster_id != self._directory.cluster_id:
+        try:
+            header = decode_segment_header(data[:SECTOR_BYTES], path)
+        except CorruptRecord:
+            if self._is_of_cluster:
+                self._read_frames(data, segment_check_of_frames(data))
+            return
+        self._is_of_cluster = header.cluster_id == self._directory.cluster_id
+        if not self._is_of_cluster:
             return
         if self._log is None or (header.first_frame, header.chain) != self._next_frame:
             self._begin_part((header.last_index, header.last_term))
             self._next_frame = header.first_frame, header.chain
-        for frame, payload in intact_frames(data, header):
+        self._read_frames(data, segment_check(data))
+
+    def _read_frames(self, data: bytes, check: int) -> None:
+        for frame, payload in intact_frames(data, check):
             if (frame.number, frame.chain) != self._next_frame:
                 self._end_part()
             for batch in decode_batches(payload):
@@ -239,7 +262,7 @@ class _LogReader:
             # Only a no-op begins a term, so any other entry has the term of its predecessor.
             first = batch.entries[0]
             base_index = first.index if first.kind is EntryKind.NOOP else first.index - 1
-            self._begin_part((base_index, first.term))
+            self._begin_part((0, 0) if first.index == 1 else (base_index, first.term))
         if self._log is not None and self._log.take(batch):
             self._end_part()
 
@@ -269,5 +292,7 @@ def _tolerating_damage() -> Iterator[None]:
     try:
         yield
     except (RaftCacheError, OSError, msgspec.DecodeError) as error:
-        if isinstance(error, OtherFormat) or isinstance(error.__cause__ or error, PermissionError):
+        cause = error.__cause__ or error
+        number = cause.errno if isinstance(cause, OSError) else None
+        if isinstance(error, OtherFormat) or (number and errno.errorcode[number] not in _DAMAGE):
             raise

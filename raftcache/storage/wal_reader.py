@@ -78,19 +78,37 @@ def scan_segment(path: str, data: bytes, header: SegmentHeader) -> SegmentScan:
     return scan
 
 
-def intact_frames(data: bytes, header: SegmentHeader) -> Iterator[tuple[FrameHeader, bytes]]:
-    """Yield each intact frame of a segment that holds batches, also after damage."""
-    check = segment_check(data)
-    offset, end = SECTOR_BYTES, written_end(data, header.fill)
-    while offset < end:
-        frame = decode_header(data, offset)
-        if frame is None or frame.segment_check != check:
-            offset += SECTOR_BYTES
-            continue
+def intact_frames(data: bytes, check: int) -> Iterator[tuple[FrameHeader, bytes]]:
+    """Yield each intact frame with batches, also after damage. ``check`` is that of the segment."""
+    for offset, frame in _intact_headers(data, check):
         payload = decode_payload(data, offset, frame)
         if payload is not None and frame.kind == FrameKind.BATCHES:
             yield frame, payload
-        offset += frame_bytes(frame.length)
+
+
+def segment_check_of_frames(data: bytes) -> int:
+    """Return the checksum that the damaged header of a segment had; each frame repeats it.
+
+    If the first frame is damaged too, a value in it may look like a frame. The last frame is used
+    then.
+    """
+    check = 0
+    for offset, frame in _intact_headers(data, None):
+        check = frame.segment_check
+        if offset == SECTOR_BYTES:
+            break
+    return check
+
+
+def _intact_headers(data: bytes, check: int | None) -> Iterator[tuple[int, FrameHeader]]:
+    offset = SECTOR_BYTES
+    while offset < len(data):
+        frame = decode_header(data, offset)
+        if frame is None or check not in {None, frame.segment_check}:
+            offset += SECTOR_BYTES
+        else:
+            yield offset, frame
+            offset += frame_bytes(frame.length)
 
 
 def torn_bytes(scan: SegmentScan) -> int:

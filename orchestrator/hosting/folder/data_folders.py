@@ -43,6 +43,29 @@ def move_data(folder: Path, kept: Path) -> None:
     sync_folder(folder.parent)
 
 
+def unfinished_copy(kept: Path) -> Path:
+    """Return where :func:`move_data` collects the files of a folder that it can't rename."""
+    return kept.with_name(f"{kept.name}.unfinished")
+
+
+def move_file(file: Path, folder: Path) -> None:
+    """Move a file into a folder on any disk, unless a file with its name is there."""
+    folder.mkdir(mode=0o700, exist_ok=True)
+    target = folder / file.name
+    if target.exists():
+        return
+    if not _rename(file, target):
+        _copy(file, folder / f"{file.name}.tmp").rename(target)
+    sync_folder(folder)
+    file.unlink(missing_ok=True)
+
+
+def _copy(file: Path, target: Path) -> Path:
+    with Path(shutil.copy2(file, target)).open("rb") as copy:
+        sync_all(copy.fileno())
+    return target
+
+
 def delete_all(nodes: Path) -> None:
     """Delete the data of all nodes. Volumes and links are emptied, and keep their paths."""
     discarded = nodes.with_name("discarded")
@@ -147,12 +170,11 @@ def _rename(folder: Path, kept: Path) -> bool:
 
 
 def _move_files(folder: Path, kept: Path) -> None:
-    unfinished = kept.with_name(f"{kept.name}.unfinished")
+    unfinished = unfinished_copy(kept)
     unfinished.mkdir(mode=0o700, exist_ok=True)
     files = data_files(folder)
     for file in files:
-        with Path(shutil.copy2(file, unfinished)).open("rb") as copy:
-            sync_all(copy.fileno())
+        _copy(file, unfinished / f"{file.name}.tmp").rename(unfinished / file.name)
     sync_folder(unfinished)
     sync_folder(unfinished.parent)
     for file in files:

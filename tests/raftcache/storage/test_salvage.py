@@ -63,7 +63,9 @@ def test_a_log_is_read_up_to_its_damage(damage):
         assert found.log.entries == sound[: len(found.log.entries)]
         assert not found.is_complete
         lengths.append(len(found.log.entries))
-    assert lengths == sorted(lengths)
+    without_entries = 3  # The header, the frame of the bootstrap, and the first vote.
+    assert set(lengths[:without_entries]) == {len(sound) if damage is flipped else 0}
+    assert lengths[without_entries:] == sorted(lengths[without_entries:])
     assert set(lengths) == set(range(len(sound) + 1))
 
 
@@ -72,6 +74,24 @@ def test_damage_before_the_snapshot_and_a_lost_identity_cost_no_entry():
     del files["identity"], files[segments_in(files)[1]]
 
     assert salvage_of(cluster_with(files, {}, {})).log.end.last_index == last_index()
+
+
+@pytest.mark.parametrize("age", ["new", "compacted"])
+@pytest.mark.parametrize(
+    "damage",
+    [lambda data: flipped(data, 34), lambda data: bytes(SECTOR_BYTES) + data[SECTOR_BYTES:]],
+    ids=["flipped", "zeroed"],
+)
+def test_damaged_headers_of_segments_cost_no_entry(damage, age):
+    files = files_of("n1", len(history()) - 1 if age == "new" else 0)
+    sound = salvage_of(cluster_with(files, {}, {})).log
+    damaged = {name: damage(files[name]) for name in segments_in(files)}
+    assert sound.entries
+
+    for changes in (damaged, *({name: data} for name, data in damaged.items())):
+        assert salvage_of(cluster_with(files | changes, {}, {})).log == sound
+    of_unknown_cluster = salvage_of(cluster_with(damaged, {}, {}))
+    assert of_unknown_cluster.findings["n1"].end is None
 
 
 def with_damaged_frames(files):
@@ -132,13 +152,14 @@ def test_a_file_of_another_release_is_not_taken_for_damage():
         salvage_of(cluster_with(files, {}, {}))
 
 
-def test_an_unreadable_disk_is_damage_but_a_missing_permission_is_not():
+@pytest.mark.parametrize("number", [errno.EACCES, errno.EMFILE, errno.ESTALE, errno.ENOMEM])
+def test_an_unreadable_disk_is_damage_but_other_errors_are_not(number):
     cluster = cluster_with(files_of("n1"), files_of("n2"), {})
     disk = cluster.hosts["n1"].disk
     disk.fail("read", errno.EIO, times=1_000)
     assert salvage_of(cluster).findings["n1"].is_damaged
 
     disk.stop_failing()
-    disk.fail("open", errno.EACCES)
-    with pytest.raises(PermissionError):
+    disk.fail("open", number)
+    with pytest.raises(OSError, match=f"Errno {number}"):
         salvage_of(cluster)

@@ -15,7 +15,7 @@ from orchestrator.admin.membership.requests import MembershipRequests
 from orchestrator.cli.commands.top.terminal import Monitor
 from orchestrator.hosting.access import LocalAccess, observe
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.lifecycle import new_cluster, recover
+from orchestrator.hosting.lifecycle import new_cluster, recover, recovery_folder
 from raftcache.client import Client
 from raftcache.errors import StorageError
 from raftcache.storage.wal_format import SECTOR_BYTES
@@ -221,8 +221,9 @@ def test_a_recovery_is_repeated_after_an_interruption_at_each_step(operator, mon
     operator.cluster.down()
     operator.damage("n[12]/wal-0*")
     before = contents(operator.paths.nodes)
-    steps = [(recover, name) for name in ("replay", "save_backup", "move_data", "move_data")]
-    steps += [(new_cluster, "bootstrap"), (recover, "save"), (recover, "sync_folder")]
+    steps = [(recover, name) for name in ("replay", "save_backup")]
+    steps += [(recovery_folder, "move_data")] * 2
+    steps += [(new_cluster, "bootstrap"), (recover, "save"), (recover, "keep_old_folders")]
 
     for number, (module, name) in enumerate(steps):
         step = getattr(module, name)
