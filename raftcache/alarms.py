@@ -21,6 +21,7 @@ IMPLIED_WARNINGS: Final = {
     JOB_MEMORY_IS_FULL: JOB_MEMORY_IS_ALMOST_FULL,
 }
 """The warning that need not be shown beside each of these problems."""
+_CANNOT_STORE: Final = "It can't store its data again"
 _SEPARATOR: Final = ": "
 
 
@@ -117,14 +118,24 @@ def snapshot_lost(index: int) -> str:
     )
 
 
-def log_deleted(paths: Sequence[str], advice: str) -> str:
-    """Return the alarm for a running node that has lost these files of its log or identity."""
+def log_deleted(paths: Sequence[str], failure: str) -> str:
+    """Return the alarm for a running node that has lost these files, and has not replaced them."""
     more = f" (the first of {len(paths)} files)" if len(paths) > 1 else ""
+    remedy = (
+        f"{_CANNOT_STORE}: {failure}. Correct that"
+        if failure
+        else "It stores its data again when its directory is in place, or when it is stopped"
+    )
     return _alarm(
         Alarm.LOG_DELETED,
-        f"{paths[0]} is missing or truncated{more}, so the node may be unable to start again. "
-        f"While it runs, save the data with `{PROGRAM} snapshot save FILE`. {advice}",
+        f"{paths[0]} is missing or was replaced{more}, so the node acknowledges no writes. "
+        f"{remedy}. Do not kill it: its memory may have the only copy",
     )
+
+
+def cannot_store_again(alarm: str) -> bool:
+    """Return whether an alarm is :func:`log_deleted` with a failure."""
+    return Alarm.of(alarm) is Alarm.LOG_DELETED and _CANNOT_STORE in alarm
 
 
 def lost_entries(follower: str) -> str:

@@ -94,6 +94,8 @@ class NodeContext(BaseNode):
     gateway_reports: GatewayReports = field(default_factory=GatewayReports)
     restores_with_peers: bool = False
     """Whether this node is set to restore a cluster of several nodes, which may not vote yet."""
+    lost_files: list[str] = field(default_factory=list)
+    """The files whose loss has begun the present repair (``snapshots.log_repair``)."""
     _header_leader: ServerId | None = field(default=None, init=False)
     """The leader for which the header was made; empty if it must be looked up again."""
 
@@ -154,9 +156,14 @@ class NodeContext(BaseNode):
         )
 
     @property
+    def has_lost_files(self) -> bool:
+        """Whether a start would not find what the node writes, so that it acknowledges nothing."""
+        return self.storage.is_detached or bool(self.lost_files)
+
+    @property
     def has_room(self) -> bool:
         """Whether commands may be appended to the log now."""
-        return self.storage.has_room and self.raft.state.room_bytes > 0
+        return self.storage.has_room and self.raft.state.room_bytes > 0 and not self.lost_files
 
     @property
     def leader_contact_ms(self) -> int:

@@ -1,5 +1,6 @@
 """Interfaces between a server and what runs it: a process or a simulation."""
 
+from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -71,6 +72,10 @@ class Storage(Protocol):
         """False when the disk is almost full: only votes and no-op entries are written then."""
 
     @property
+    def is_detached(self) -> bool:
+        """Whether the log is not at its path, so that ``persisted`` promises nothing."""
+
+    @property
     def size_bytes(self) -> int:
         """The size of the log on disk."""
 
@@ -91,3 +96,6 @@ class Storage(Protocol):
 
     def submit(self, batch: WalBatch) -> int:
         """Queue a batch without waiting; return its ticket."""
+
+    def run(self, job: Callable[[], None]) -> None:
+        """Run a job that uses the log, after the submitted batches; then wake the loop."""

@@ -181,6 +181,8 @@ class RaftDriver:
     def on_persisted(self) -> bool:
         """Send what waited for the disk, in its order; return whether anything did."""
         persisted = self._storage.persisted
+        if self._node.has_lost_files:
+            return False
         behind_disk = self._unpersisted
         count = len(behind_disk)
         while behind_disk and behind_disk[0][0] <= persisted:
@@ -202,5 +204,5 @@ class RaftDriver:
         if ready.mark is not None or ready.after_persist:
             if self.awaits_disk or ready.mark is not None:
                 self._unpersisted.append((self._last_ticket, ready.mark, ready.after_persist))
-            else:
+            elif not self._node.has_lost_files:  # That may last for days, and Raft repeats itself.
                 self._outbox.add_messages(ready.after_persist)

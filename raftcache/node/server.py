@@ -250,11 +250,11 @@ class Server(NodeContext):
 
     def _check_alarms(self) -> list[str]:
         """Return the present alarms, and log their changes."""
-        self.snapshots.repair.check_if_due()
+        self.snapshots.log_repair.check_if_due()
         alarms = [
             *self.peers.alarms(),
             *storage_alarms(self, self.disk),
-            *self.snapshots.repair.alarms(),
+            *self.snapshots.log_repair.alarms(),
             *self.maintenance.state_checker.alarms,
             *self._quota.alarms.active(),
             *self._check_restore(),
@@ -356,6 +356,7 @@ class Server(NodeContext):
             self.scheduler.wake(Task.REPLICATE)
         # Other results may have changed the files or the free space.
         if not has_written or state.has_room != self.storage.has_room:
+            self.snapshots.log_repair.advance()
             self.scheduler.wake_at_tick(*LOG_TIMERS)
 
     def on_not_sent(self, outgoing: Outgoing) -> None:

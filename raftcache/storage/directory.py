@@ -8,17 +8,34 @@ votes.
 import contextlib
 import errno
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 import msgspec
 
 from raftcache.common.text.program import PROGRAM
-from raftcache.errors import DirectoryLocked, DiskFailed, StateLost, StorageError, WrongDirectory
+from raftcache.errors import (
+    CorruptRecord,
+    DirectoryLocked,
+    DiskFailed,
+    StateLost,
+    StorageError,
+    WrongDirectory,
+)
 from raftcache.raft.types import HardState
 from raftcache.settings import DEFAULTS, Durability
 
-from .files import DISK_FULL, OS_FILES, Files, closed_on_error, join, read_file
+from .files import (
+    DISK_FULL,
+    OS_FILES,
+    Files,
+    closed_on_error,
+    file_sizes,
+    is_same_file,
+    join,
+    read_file,
+    sync_file,
+)
 from .identity import IDENTITY_NAME, Identity, check_identity, read_identity, write_identity
 from .recovery import Recovered, Recovery
 from .snapshot_export import Seed, write_snapshot
@@ -27,13 +44,10 @@ from .wal import Wal, WalBatch, encode_batches
 from .wal_format import (
     SECTOR_BYTES,
     SEGMENT_BYTES_MIN,
-    FrameKind,
     NextSegment,
     SegmentHeader,
     decode_segment_header,
-    encode_frame,
-    encode_segment_header,
-    segment_check,
+    encode_first_frame,
     segment_name,
     segment_number,
     written_end,
@@ -213,28 +227,69 @@ def open_directory(  # noqa: PLR0913 - each describes the node
                     at,
                     segment_bytes=_rounded(segment_bytes),
                     synced=durability == "fsync",
-                    release=_release(files, directory, opened, lock),
+                    locked=_LockedDirectory(files, directory, opened, lock),
                 )
     if restart is not None:
         _write_first(wal, restart)
     return wal, recovered
 
 
-def _release(files: Files, directory: str, opened: Identity, lock: int) -> Callable[[bool], None]:
-    """Return the function that unlocks the directory, and notes whether it was closed cleanly."""
+class _LockedDirectory:
+    """Implements ``wal.LockedDirectory``."""
 
-    def release(clean: bool) -> None:  # noqa: FBT001 - Wal.close hands it through
+    def __init__(self, files: Files, directory: str, identity: Identity, lock: int) -> None:
+        self._files = files
+        self._directory = directory
+        self._identity = identity
+        self._lock = lock
+        self._lock_path = join(directory, LOCK_NAME)
+        self._identity_path = join(directory, IDENTITY_NAME)
+        self._identity_file = files.status(self._identity_path)
+        self._touched_ns = self._identity_file and self._identity_file.touched_ns
+
+    def was_touched(self) -> bool:
+        found = self._files.status(self._identity_path)
+        before, self._touched_ns = self._touched_ns, found and found.touched_ns
+        return self._touched_ns != before
+
+    def lost_files(self) -> list[str]:
+        lost = [] if is_same_file(self._files, self._lock, self._lock_path) else [self._lock_path]
+        if self._files.status(self._identity_path) != self._identity_file:
+            lost.append(self._identity_path)
+        return lost
+
+    def reclaim(self, *, may_create: bool) -> None:
+        files, directory, own = self._files, self._directory, self._identity
+        lost = self.lost_files()
+        found = None
+        if files.status(self._identity_path) is not None:
+            with contextlib.suppress(CorruptRecord):
+                found = check_owner(files, directory, own.cluster_id, own.node_id, own.incarnation)
+        if found is None and not may_create:
+            raise StateLost(f"{directory} is missing, or has no identity")
+        if not lost:
+            return
+        files.make_directory(directory)
+        if self._lock_path in lost:
+            former, self._lock = self._lock, lock_directory(files, directory)
+            files.close(former)
+        for name in file_sizes(files, directory):  # Programs that copy files do not sync them.
+            sync_file(files, join(directory, name))
+        if found != own:
+            write_identity(files, directory, own)
+        self._identity_file = files.status(self._identity_path)
+
+    def release(self, *, clean: bool) -> None:
         try:
-            if clean and opened.durability == "os":
-                write_identity(files, directory, msgspec.structs.replace(opened, clean=True))
+            if clean and self._identity.durability == "os":
+                closed = msgspec.structs.replace(self._identity, clean=True)
+                write_identity(self._files, self._directory, closed)
         except OSError as error:
             # Not noted, a clean end counts as a kill: that matters only if the host restarts.
             if error.errno not in DISK_FULL:
-                raise _unusable(directory, error) from error
+                raise _unusable(self._directory, error) from error
         finally:
-            files.close(lock)
-
-    return release
+            self._files.close(self._lock)
 
 
 def _write_first(wal: Wal, batch: WalBatch) -> None:
@@ -351,15 +406,7 @@ def _make_first_segment(
         chain=0,
         size=size,
     )
-    sector = encode_segment_header(header)
-    frame, _ = encode_frame(
-        encode_batches([begin]),
-        kind=FrameKind.BATCHES,
-        number=1,
-        chain=0,
-        segment_check=segment_check(sector),
-        fill=header.fill,
-    )
+    frame, _ = encode_first_frame(header, encode_batches([begin]))
     segment = NextSegment(files, directory, segment=1, size=size)
     handle = segment.publish(header, frame)
     files.close(handle)

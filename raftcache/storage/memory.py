@@ -16,7 +16,7 @@ from raftcache.errors import StorageError
 from raftcache.raft.types import Index
 
 from .directory import check_owner, lock_directory, lost_memory_state, usable
-from .files import OS_FILES, UNLIMITED_BYTES, Files, closed_on_error
+from .files import OS_FILES, UNLIMITED_BYTES, Files, FileStatus, closed_on_error
 from .identity import Identity, read_identity, write_identity
 from .wal import WalBatch
 
@@ -80,6 +80,7 @@ class MemoryLog:
         self.persisted = 0
         self.queued_bytes = 0
         self.has_room = True
+        self.is_detached = False
         self.size_bytes = 0
         self.free_bytes = UNLIMITED_BYTES
         self.is_releasing = False
@@ -91,6 +92,10 @@ class MemoryLog:
         """Take a batch; return its ticket."""
         self.persisted += 1
         return self.persisted
+
+    def run(self, job: Callable[[], None]) -> None:
+        """Run a job at once."""
+        job()
 
     def begin(self) -> None:
         """Do nothing."""
@@ -127,6 +132,15 @@ class MemoryFiles:
     def open(self, path: str, *, write: bool) -> int:  # noqa: ARG002 - part of the interface
         """Open an existing file."""
         return self._handle(self._file(path))
+
+    def status(self, file: str | int) -> FileStatus | None:
+        """Describe a path or a handle; None: no regular file can be reached there."""
+        found = self._handles[file] if isinstance(file, int) else self._names.get(file)
+        return None if found is None else FileStatus((0, id(found)), len(found))
+
+    def peek(self, path: str, count: int, offset: int) -> bytes:
+        """Read a few bytes of the file at a path; return none if that fails."""
+        return bytes(self._names.get(path, b"")[offset : offset + count])
 
     def size(self, handle: int) -> int:
         """Return a file's length in bytes."""

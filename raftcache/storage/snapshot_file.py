@@ -17,7 +17,7 @@ from raftcache.errors import CorruptRecord, StorageError, WrongDirectory
 from raftcache.raft.types import Index, Term
 from raftcache.store.snapshots.format import CorruptSnapshot
 
-from .files import Files, join
+from .files import Files, is_same_file, join
 from .snapshot_format import (
     CHUNK_HEADER_BYTES,
     HEADER_BYTES_MAX,
@@ -128,6 +128,9 @@ class SnapshotOutput:
 
         After an ``OSError`` it has its name, or not; in either case it is harmless.
         """
+        assert self._handle is not None, "a snapshot that ended is not published"
+        if not is_same_file(self._files, self._handle, self._path):
+            raise OSError(errno.ESTALE, "it was moved or replaced meanwhile")
         self._close()
         name = snapshot_name(meta.last_included_index, meta.last_included_term)
         published = join(self._directory, name)

@@ -9,6 +9,8 @@ import msgspec
 
 from raftcache.raft.types import Entry, HardState, Index, Term
 
+from .files import FileStatus
+
 
 class WalBatch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The data of one ``Ready``, written atomically."""
@@ -34,6 +36,8 @@ class SegmentSummary:
     """The size of its file; 0 for the segment that is written to."""
     last_index: Index = 0
     """The highest index of its valid entries; 0 if there are none."""
+    verified: FileStatus | None = None
+    """The file that is known to contain the sealed segment."""
 
 
 @dataclass(slots=True)

@@ -1,8 +1,8 @@
-"""Notices that files of a running node are damaged or deleted, and replaces a lost snapshot.
+"""Replaces a snapshot of a running node that is damaged or deleted.
 
 Whoever fails to read a snapshot lets the node verify it. A damaged file is set aside, and the node
-writes a new snapshot from its memory. A regular look at the directory finds the files that were
-deleted while nobody read them. The log can't be written again, so its loss raises an alarm.
+writes a new snapshot from its memory. A regular look at the directory (``log_repair``) finds a
+snapshot that was deleted while nobody read it.
 
 The worker's results arrive in the order of its jobs. So a result is never older than a snapshot
 that has been taken meanwhile.
@@ -10,34 +10,19 @@ that has been taken meanwhile.
 
 from collections.abc import Callable
 from functools import partial
-from typing import NamedTuple
 
-from raftcache.alarms import log_deleted
 from raftcache.errors import CorruptRecord, RaftCacheError
 from raftcache.node.context import NodeContext
 from raftcache.raft.types import Index
-from raftcache.storage.advice import how_to_begin_again, how_to_replace, with_absolute_paths
-from raftcache.storage.files import file_size, join
-from raftcache.storage.identity import IDENTITY_NAME
-from raftcache.storage.snapshot_file import StoredSnapshot, explained
+from raftcache.storage.files import FileStatus
+from raftcache.storage.snapshot_file import StoredSnapshot
 
 from .setup import SnapshotSetup
 from .take import Snapshots
 
-FILE_CHECK_MS = 2_000
-"""How often the node looks at its directory."""
-
-
-class _Listing(NamedTuple):
-    """What the directory lacks and has."""
-
-    lost_files: list[str]
-    snapshot_sizes: dict[Index, int] | None
-    """None: the directory was emptied. It must stay empty, so that the node can join again."""
-
 
 class FileRepair:
-    """Checks the files of one node. ``forget`` ends every use of the snapshot with an index."""
+    """Checks the snapshots of a node. ``forget`` ends every use of the snapshot with an index."""
 
     def __init__(
         self,
@@ -54,26 +39,11 @@ class FileRepair:
         self._verifying: dict[Index, list[Callable[[], None]]] = {}
         """For each snapshot that is being verified, the calls that wait for the result."""
         self._has_lost_snapshot = False
-        self._lost_files: list[str] = []
-        self._is_listing = False
-        self._listed_ms = 0
 
     @property
     def is_verifying(self) -> bool:
         """Whether a snapshot is in doubt."""
         return bool(self._verifying)
-
-    def alarms(self) -> list[str]:
-        """Return an alarm if the identity or a part of the log was missing at the last check."""
-        if not self._lost_files:
-            return []
-        node = self._node
-        directory = self._opened.directory
-        if node.raft.state.configuration.voters == (node.server_id,):
-            advice = f"Then stop the cluster, and {how_to_begin_again(directory)}"
-        else:
-            advice = f"Then stop the node. {how_to_replace(directory, node.info.node_id)}"
-        return [with_absolute_paths(log_deleted(self._lost_files, advice), directory)]
 
     def verify(self, index: Index, then: Callable[[], None] = lambda: None) -> None:
         """Read the snapshot that ends with this entry, and begin its repair if it needs one."""
@@ -83,14 +53,23 @@ class FileRepair:
             self._runner.submit(job, partial(self._on_verified, index))
         self._verifying[index].append(then)
 
-    def check_if_due(self) -> None:
-        """Look for deleted and truncated files, without reading any file."""
-        node = self._node
-        is_due = node.now_ms >= max(node.started_ms, self._listed_ms) + FILE_CHECK_MS
-        if is_due and not self._is_listing and self._opened.wal is not None:
-            self._is_listing = True
-            self._listed_ms = node.now_ms
-            self._runner.submit(self._list_files, self._on_listed)
+    def on_checked(self, checked: StoredSnapshot | None, found: FileStatus | None) -> bool:
+        """Take what was found at the path of a snapshot; return whether none has to be replaced."""
+        snapshots = self._snapshots
+        newest = snapshots.newest
+        if self._node.raft.state.apply_paused:
+            return True  # Memory does not have the data.
+        if newest is None:
+            if self._has_lost_snapshot:
+                snapshots.begin_if_rested()  # The repair has failed, or could not begin.
+            return not self._has_lost_snapshot
+        if newest is not checked or (found is not None and found.size == newest.size_bytes):
+            return True
+        if found is None:
+            self._on_lost(snapshots.newest_index, newest.path, f"{newest.path} was deleted")
+        else:
+            self.verify(snapshots.newest_index)
+        return False
 
     def _on_verified(self, index: Index, found: StoredSnapshot | RaftCacheError | None) -> None:
         snapshots = self._snapshots
@@ -113,28 +92,3 @@ class FileRepair:
             self._snapshots.newest = None
             self._has_lost_snapshot = True
         self._snapshots.begin_if_rested(is_needed=True)
-
-    def _list_files(self) -> _Listing:
-        """Read the directory, in the worker thread."""
-        opened = self._opened
-        assert opened.wal is not None, "a node without a disk has nothing to check"
-        with explained("read", opened.directory):
-            lost = opened.wal.lost_segments()
-            identity = join(opened.directory, IDENTITY_NAME)
-            if not file_size(opened.files, identity):
-                return _Listing([*lost, identity], None)
-        return _Listing(lost, opened.catalog.sizes())
-
-    def _on_listed(self, listing: _Listing | RaftCacheError) -> None:
-        self._is_listing = False
-        if isinstance(listing, RaftCacheError):
-            return  # For example, no file descriptor was free. The next check may succeed.
-        self._lost_files, sizes = listing
-        snapshots = self._snapshots
-        if sizes is None:
-            return
-        if snapshots.newest is not None:
-            if sizes.get(snapshots.newest_index) != snapshots.newest.size_bytes:
-                self.verify(snapshots.newest_index)
-        elif self._has_lost_snapshot:
-            snapshots.begin_if_rested()  # The repair has failed, or could not begin.

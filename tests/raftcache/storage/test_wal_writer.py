@@ -1,5 +1,6 @@
 """The writer thread: tickets, group commit, failures."""
 
+import shutil
 import threading
 from pathlib import Path
 
@@ -149,3 +150,23 @@ def test_writer_does_not_notify_without_a_waiter(tmp_path: Path) -> None:
 
     assert writer.persisted == 3
     assert waiter.count == 0
+
+
+def test_an_older_directory_that_is_copied_over_the_log_detaches_it(tmp_path: Path) -> None:
+    own = tmp_path / "own"
+    make(str(own))
+    wal, _ = reopen(str(own))
+    shutil.copytree(own, tmp_path / "older")
+    while not (own / "wal-00000002.seg").exists():
+        wal.write([batch(entry(wal.last_index + 1), term=1)])
+        wal.sync()
+    for file in own.iterdir():
+        file.chmod(0o600)
+    wal.check_overwritten()
+    assert [wal.is_detached] == [False]
+
+    shutil.copytree(tmp_path / "older", own, dirs_exist_ok=True)
+    wal.check_overwritten()
+
+    assert wal.is_detached
+    wal.close(clean=False)

@@ -147,17 +147,6 @@ def test_a_damaged_node_is_replaced_once_the_others_run(operator):
     operator.assert_repaired()
 
 
-def test_running_nodes_whose_logs_were_deleted_are_replaced(operator):
-    for file in operator.paths.nodes.glob("n[12]/wal-0*"):
-        file.unlink()
-
-    alarm = f"log_deleted: {operator.paths.data('n1')}/wal-0"
-    wait_until(lambda: alarm in operator.shell("status")[1], "the alarm names the file")
-    operator.follow("replace n1,n2")
-
-    operator.assert_repaired()
-
-
 def test_two_damaged_logs_are_recovered_after_a_question(operator, monkeypatch):
     operator.cluster.kill("n1,n2")
     operator.damage("n[12]/wal-0*")

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 
-from raftcache.storage.files import UNLIMITED_BYTES
+from raftcache.storage.files import UNLIMITED_BYTES, FileStatus
 
 SECTOR_BYTES = 512
 
@@ -179,6 +179,16 @@ class SimulatedDisk:
         self._maybe_fail("open", path)
         return self._handle(path, self._file(path))
 
+    def status(self, file: str | int) -> FileStatus | None:
+        """Describe a path or a handle; None: no regular file can be reached there."""
+        found = self._handles[file][1] if isinstance(file, int) else self._names.get(file)
+        return None if found is None else FileStatus((0, id(found)), len(found.cache))
+
+    def peek(self, path: str, count: int, offset: int) -> bytes:
+        """Read a few bytes of the file at a path; return none if that fails."""
+        found = self._names.get(path)
+        return b"" if found is None else bytes(found.cache[offset : offset + count])
+
     def size(self, handle: int) -> int:
         """Return a file's size."""
         return len(self._handles[handle][1].cache)
@@ -252,7 +262,7 @@ class SimulatedDisk:
 
     def lock(self, path: str, owner: str) -> int:
         """Lock a file and write the owner into it."""
-        if path in self._locks:
+        if path in self._locks and self._handles[self._locks[path]][1] is self._names.get(path):
             raise _error(errno.EWOULDBLOCK, path)
         handle = self._handle(path, self._names[path]) if path in self._names else self.create(path)
         self._handles[handle][1].cache[:] = owner.encode()

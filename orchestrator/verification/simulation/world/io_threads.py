@@ -83,6 +83,8 @@ class SimulatedWriter(_IoThread):
         self._finish: Callable[[], None] | None = None
         """Ends the present write."""
         self._submitted = 0
+        self._jobs: deque[tuple[int, Callable[[], None]]] = deque()
+        """Each job, with the ticket after which it runs."""
         self._release_index: Index | None = None
         if not self.has_room:
             self._after(RETRY_US, self._retry)
@@ -91,6 +93,11 @@ class SimulatedWriter(_IoThread):
     def free_bytes(self) -> int:
         """How much the disk has left."""
         return self.wal.free_bytes()
+
+    @property
+    def is_detached(self) -> bool:
+        """Whether the open segment is no longer the file at its path."""
+        return self.wal.is_detached
 
     @property
     def is_releasing(self) -> bool:
@@ -119,6 +126,11 @@ class SimulatedWriter(_IoThread):
         self._waiting.append((batch, size))
         self._start_soon()
         return self._submitted
+
+    def run(self, job: Callable[[], None]) -> None:
+        """Run a job that uses the log, after the submitted batches."""
+        self._jobs.append((self._submitted, job))
+        self._start_soon()
 
     def release(self, index: Index) -> None:
         """Free segments with entries up to ``index`` only, after the submitted batches."""
@@ -158,17 +170,27 @@ class SimulatedWriter(_IoThread):
         self._owner.after(delay_us, act)
 
     def _start_soon(self) -> None:
-        if self._waiting and not self._busy and not self.paused:
+        if (self._waiting or self._jobs) and not self._busy and not self.paused:
             self._busy = True
             self._after(1, self._start)
 
+    def _is_job_next(self, ticket: int) -> bool:
+        return bool(self._jobs) and self._jobs[0][0] == ticket
+
     def _start(self) -> None:
+        if self._is_job_next(self.persisted):
+            _, job = self._jobs.popleft()
+            job()
+            self._end_step()
+            return
         group: list[WalBatch] = []
         size = 0
         while self._waiting and size < GROUP_BYTES_MAX:
             batch, batch_bytes = self._waiting.pop(0)
             group.append(batch)
             size += batch_bytes
+            if self._is_job_next(self.persisted + len(group)):
+                break
         self._writing = group
         self.overwrites = _overwrites(group, self.wal.last_index)
         self._owner.point("write", group)
@@ -202,6 +224,9 @@ class SimulatedWriter(_IoThread):
         self.queued_bytes -= size
         self.size_bytes = self.wal.size_bytes
         self._owner.point("synced", group)
+        self._end_step()
+
+    def _end_step(self) -> None:
         self._owner.on_disk()
         self._prepare()
         self._busy = False

@@ -1,13 +1,12 @@
-"""A running node replaces a snapshot that it has lost, and reports deleted files of its log."""
+"""A running node replaces a snapshot that it has lost."""
 
 import errno
 
 import pytest
 from msgspec.structs import replace
 
-from raftcache.node.snapshots.repair import FILE_CHECK_MS
+from raftcache.node.snapshots.log_repair import FILE_CHECK_MS
 from raftcache.node.snapshots.take import RETRY_TICKS
-from raftcache.storage.wal_format import segment_number
 from tests.support.disks import DAMAGE
 from tests.support.simulated_nodes import SNAPPY, alarms, caught_up, fill, left_behind, ready
 
@@ -139,49 +138,3 @@ def test_a_repair_that_fails_is_repeated():
     check_files(cluster, name)
 
     assert_repaired(cluster, name, taken)
-
-
-def test_no_snapshot_is_written_into_a_directory_that_was_emptied():
-    """The node can join again only with an empty directory."""
-    cluster, name, disk, _ = with_snapshot()
-    host = cluster.hosts[name]
-    for file in host.files():
-        disk.remove(f"{host.directory}/{file}")
-
-    [alarm] = check_files(cluster, name)
-
-    assert alarm.startswith("log_deleted: ")
-    assert host.files() == []
-
-
-def test_a_deleted_identity_raises_an_alarm():
-    cluster, name, disk, _ = with_snapshot()
-    path = f"{cluster.hosts[name].directory}/identity"
-    disk.remove(path)
-
-    [alarm] = check_files(cluster, name)
-
-    assert alarm.startswith(f"log_deleted: {path} is missing")
-
-
-@pytest.mark.parametrize("damage", ["delete", "truncate"])
-@pytest.mark.parametrize("place", [0, 1, -1], ids=["oldest", "middle", "open"])
-def test_a_lost_log_file_raises_an_alarm_until_the_node_would_have_freed_it(place, damage):
-    cluster, name, _ = ready(profile=replace(ALONE, snapshot_log_bytes=10**6))
-    fill(cluster, name, 40)
-    host = cluster.hosts[name]
-    segments = list(filter(segment_number, host.files()))
-    assert len(segments) >= 3
-    path = f"{host.directory}/{segments[place]}"
-    DAMAGE[damage](host.disk, path)
-
-    [alarm] = check_files(cluster, name)
-    assert alarm.startswith(f"log_deleted: {path} is missing")
-
-    fill(cluster, name, 20)
-    snapshot(cluster, name)
-    assert check_files(cluster, name) == []
-    cluster.kill(name)
-    cluster.start(name)
-    caught_up(cluster)
-    assert cluster.process(name).server.key_count == 10

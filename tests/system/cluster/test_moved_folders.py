@@ -1,0 +1,74 @@
+"""Nodes keep their data when their folders are moved or deleted while they run."""
+
+import os
+import shutil
+import signal
+
+import psutil
+import pytest
+
+from tests.support.shell import cluster_in
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.processes
+
+
+@pytest.fixture(scope="module")
+def shell(tmp_path_factory):
+    yaml = "base_port: auto\nstorage: {segment: 64KiB}\n"
+    with cluster_in(tmp_path_factory.mktemp("moved"), yaml) as shell:
+        yield shell
+
+
+@pytest.fixture
+def nodes(shell):
+    shell.status("ok")
+    return shell.folder / ".cluster/nodes"
+
+
+def test_a_stop_saves_what_an_outdated_copy_or_a_deleted_folder_lacks(shell, nodes, tmp_path):
+    shutil.copytree(nodes, tmp_path / "old")
+    shell.document("set", "key", "later")
+    identities = [path.read_bytes() for path in sorted(nodes.glob("n?/identity"))]
+    pids = [shell.pids()[name] for name in ("n1", "n2", "n3")]
+
+    shutil.rmtree(nodes / "n1")
+    shutil.rmtree(nodes / "n2")
+    (nodes / "n2").symlink_to(tmp_path / "old/n2")
+    shutil.copytree(tmp_path / "old/n3", nodes / "n3", dirs_exist_ok=True)
+    for pid in pids:
+        os.kill(pid, signal.SIGTERM)
+    wait_until(lambda: not any(map(psutil.pid_exists, pids)), "the nodes have stopped")
+
+    shell.document("up")
+    assert shell("get", "key")[1].strip() == "later"
+    assert [path.read_bytes() for path in sorted(nodes.glob("n?/identity"))] == identities
+
+
+def test_a_node_that_cannot_save_its_data_stops_only_when_it_can(shell, nodes, tmp_path):
+    pid = shell.pids()["n1"]
+    shutil.rmtree(nodes / "n1")
+    (nodes / "n1").symlink_to(tmp_path / "unmounted")
+
+    os.kill(pid, signal.SIGTERM)
+    wait_until(lambda: "stops only when" in shell("logs", "n1")[1], "the node refuses to stop")
+    assert "can't store its data" in " ".join(shell("status")[1].split())
+    (nodes / "n1").unlink()
+
+    wait_until(lambda: not psutil.pid_exists(pid), "the node has stopped")
+    assert (nodes / "n1/identity").exists()
+    shell.document("up")
+
+
+def test_joining_nodes_start_from_folders_that_are_put_back(shell, nodes, tmp_path):
+    shell.document("set", "key", "before")
+    shell.document("kill", "n1,n2", "--no-wait")
+    for name in ("n1", "n2"):
+        (nodes / name).rename(tmp_path / name)
+    assert shell("up")[0] != 0
+
+    for name in ("n1", "n2"):
+        (tmp_path / name).rename(nodes / name)
+
+    shell.status("ok")
+    assert shell("get", "key")[1].strip() == "before"
