@@ -46,7 +46,7 @@ def view_as_json(view: ClusterView) -> dict[str, Any]:
     """Return a view of the cluster for JSON."""
     nodes = [_with_memory_bytes(node) for node in view.nodes]
     for node in nodes:
-        del node["voter"], node["lost_state"]
+        del node["voter"], node["lost_state"], node["is_volatile"]
     return {
         **msgspec.structs.asdict(view),
         "nodes": nodes,

@@ -31,6 +31,7 @@ from raftcache.common.text.program import PROGRAM_NAME
 from raftcache.errors import KeyFileError
 from raftcache.protocol.join import is_node_name
 
+from ..display import shell_word
 from ..errors import BadConfiguration, UsageError
 from ..files import format_json, replace_file
 
@@ -72,8 +73,8 @@ class CredentialFolder:
         if (path / TRUSTED_FILE).exists():
             raise BadConfiguration(
                 f"{path} has credentials already",
-                hint=f"{PROGRAM_NAME} credentials list {path}   shows them\n"
-                f"{PROGRAM_NAME} credentials add {path} NAME   adds a credential",
+                hint=f"{PROGRAM_NAME} credentials list {shell_word(path)}   shows them\n"
+                f"{PROGRAM_NAME} credentials add {shell_word(path)} NAME   adds a credential",
             )
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
         cluster, admin = new_pair(), new_pair()
@@ -129,7 +130,7 @@ class CredentialFolder:
         """
         keys = self._keys_of(name)
         if proceed != (len(keys) > 1):
-            command = f"{PROGRAM_NAME} credentials replace {self.path} {name}"
+            command = f"{PROGRAM_NAME} credentials replace {shell_word(self.path)} {name}"
             if proceed:
                 raise UsageError(f"the credential of {name} is not being replaced", hint=command)
             raise UsageError(
@@ -238,7 +239,8 @@ class CredentialFolder:
         if name in self.trusted.nodes or name in self.trusted.clients:
             raise UsageError(
                 f"{self.path} has a credential of {name} already",
-                hint=f"{PROGRAM_NAME} credentials replace {self.path} {name}   replaces it",
+                hint=f"{PROGRAM_NAME} credentials replace {shell_word(self.path)} {name}   "
+                "replaces it",
             )
 
     def _check_known(self, name: str) -> None:

@@ -84,7 +84,7 @@ class Operation(ABC):
         if len(names) == len(self.before):
             raise UsageError(
                 "a cluster has at least one node: the last node can't be removed",
-                hint=f"{PROGRAM} down --wipe   stops the cluster and deletes its data",
+                hint=f"{PROGRAM} down   stops the cluster",
             )
         self.carry_out(self._plan_removal(names, f"remove {','.join(names)}"))
 

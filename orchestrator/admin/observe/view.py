@@ -48,6 +48,7 @@ class ProcessView(msgspec.Struct, frozen=True):
     supervisor: str | None = None
     damaged: bool = False
     lost_state: bool = False
+    is_volatile: bool = False
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,6 +75,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """Whether its process has ended because it can't use its data."""
     lost_state: bool = False
     """Whether it is down, and its folder is known to hold no state."""
+    is_volatile: bool = False
+    """Whether it does not answer, and was started with ``durability: memory``."""
 
     @property
     def has_process(self) -> bool:
@@ -94,7 +97,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
         elif state == "crashed" and self.supervisor == "BACKOFF":  # It will be started again.
             state = CRASHING
         status = None if self.status is None else self.reported
-        return Observation(self.name, state, status, self.voter, self.lost_state)
+        return Observation(self.name, state, status, self.voter, self.lost_state, self.is_volatile)
 
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
@@ -275,5 +278,6 @@ def _node_view(node: NodeRecord, process: ProcessView, reply: Reply | None) -> N
         status=reply,
         damaged=process.damaged,
         lost_state=process.lost_state,
+        is_volatile=process.is_volatile,
         voter=node.voter and role != "removed",
     )

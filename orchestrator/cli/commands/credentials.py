@@ -4,6 +4,7 @@ from pathlib import Path
 
 from raftcache.common.text.program import PROGRAM_NAME
 
+from ...display import shell_word
 from ...errors import UsageError
 from ...hosting.credentials import CLUSTER, CredentialFolder
 from ..command import CommandCall, argument, command, switch
@@ -122,7 +123,8 @@ def run_credentials_replace(call: CommandCall) -> None:
             )
     if step != "removed":
         call.console.say(
-            f"then run  {PROGRAM_NAME} credentials replace {folder.path} {options.name} --next"
+            f"then run  {PROGRAM_NAME} credentials replace {shell_word(folder.path)} "
+            f"{options.name} --next"
         )
     call.console.document(name=options.name, step=step, advice=advice)
 

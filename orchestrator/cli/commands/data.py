@@ -241,9 +241,7 @@ def _delete_prefix(call: CommandCall) -> int:
     if options.if_rev is not None:
         raise UsageError("--if-rev is for a single key")
     if not options.prefix:
-        raise UsageError(
-            "--prefix has at least 1 byte", hint=f"{PROGRAM} up --wipe   deletes all data"
-        )
+        raise UsageError("--prefix has at least 1 byte", hint=f"{PROGRAM} keys   lists the keys")
 
     def on_interrupted(count: int) -> None:
         call.console.note(f"{count:,} keys were deleted before the following error")

@@ -18,9 +18,10 @@ from ...admin.observe.failover import Failover
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
 from ...errors import reporting_changes
+from ...hosting.access import observe_once
 from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.fault_file import FaultFile
-from ...hosting.folder.state import load_existing
+from ...hosting.folder.state import MEMORY, load_existing
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.lifecycle.differences import compare
@@ -114,9 +115,17 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
         if GATEWAY in names:
             effect = "get no replies" if fault == "pause" else "have lost their connections"
             console.say(f"  the gateway's clients {effect}:  {PROGRAM} {back}   undoes it")
-        for line in who_leads(console, failover, back, fault):
+        remedy = "" if failover.has_quorum else _remedy_for_lost_data(call)
+        for line in who_leads(console, failover, back, fault, remedy):
             console.say(f"  {line}")
     document_failover(console, failover, **undone)
+
+
+def _remedy_for_lost_data(call: CommandCall) -> str:
+    """Return what to do if a fault can't be undone, because the data was in memory."""
+    state = load_existing(call.paths)
+    obstacle = observe_once(call.paths, state).obstacle() if state.durability == MEMORY else None
+    return obstacle.remedy if obstacle else ""
 
 
 def _report_down(call: CommandCall, paused: list[str]) -> None:
@@ -164,11 +173,13 @@ def undone_after(seconds: float | None, undo: Callable[[], object]) -> Iterator[
         time.sleep(seconds)
 
 
-def who_leads(console: Console, failover: Failover, back: str, fault: str = "fault") -> list[str]:
+def who_leads(
+    console: Console, failover: Failover, back: str, fault: str = "fault", remedy: str = ""
+) -> list[str]:
     """Describe the leadership after a fault; ``back`` is the command that undoes the fault."""
     if not failover.has_quorum:
         up = f"{failover.alive} of {failover.size} nodes up"
-        lines = [f"  {PROGRAM} {back}   undoes it"]
+        lines = [f"  {remedy}" if remedy else f"  {PROGRAM} {back}   undoes it"]
         if failover.up < failover.alive:
             talk = f"at most {failover.up} of them reach each other"
             up += f", {'none reaches another' if failover.up == 1 else talk}"

@@ -11,7 +11,7 @@ from typing import Protocol
 
 import msgspec
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from ...display import from_here, shell_word
 from ...errors import BadConfiguration
@@ -100,8 +100,9 @@ def _other_cluster(paths: Paths, file: Path, state: KnownCluster | None) -> Othe
     own = shell_word(from_here(_state_folder_for(file)))
     return OtherCluster(
         f"nothing was done: {folder} {found}, and {named} {wanted}",
-        hint=f"{PROGRAM} --file {shell_word(named)} --state {own} ...   for that file's cluster\n"
-        f"{PROGRAM} --state {shell_word(folder)} ...   for the cluster in {folder}",
+        hint=f"{PROGRAM_NAME} --file {shell_word(named)} --state {own} ...   "
+        "for that file's cluster\n"
+        f"{PROGRAM_NAME} --state {shell_word(folder)} ...   for the cluster in {folder}",
     )
 
 

@@ -31,11 +31,8 @@ LOCK_SECONDS_MAX = 30.0
 BLOCK_BYTES = 4096
 GROWTH_BYTES = 512
 """Reserve of the state file, by which its content may grow on a full disk."""
-UNREACHABLE_DATA_HINT = (
-    "its nodes do not answer; with `authentication`, your credential was in that folder\n"
-    f"{PROGRAM} down && {PROGRAM} up   discards their data, and creates an empty cluster"
-)
-"""For a running cluster whose folder was deleted, and whose state can't be rebuilt."""
+MEMORY = "memory"
+"""The durability with which nodes keep nothing on disk."""
 
 
 class DamagedState(BadConfiguration):
@@ -224,6 +221,14 @@ def _rebuilt(paths: Paths) -> ClusterState | None:
     return None if fields is None else msgspec.convert(fields, ClusterState)
 
 
+def unreachable_data_hint() -> str:
+    """Return the hint for a running cluster whose deleted state can't be rebuilt."""
+    return (
+        "its nodes do not answer; with `authentication`, your credential was in that folder\n"
+        f"{PROGRAM} down && {PROGRAM} up   discards their data, and creates an empty cluster"
+    )
+
+
 def load_existing(paths: Paths) -> ClusterState:
     """Read the state of an existing cluster.
 
@@ -233,7 +238,7 @@ def load_existing(paths: Paths) -> ClusterState:
     state = load(paths)
     if state is None and (run := run_in(paths.run)) is not None and run.deleted:
         raise NoCluster(
-            f"the cluster still runs, but {paths.state} was deleted", hint=UNREACHABLE_DATA_HINT
+            f"the cluster still runs, but {paths.state} was deleted", hint=unreachable_data_hint()
         )
     if state is None or not state.bootstrapped:
         raise NoCluster("there is no cluster here yet", hint=f"{PROGRAM} up   creates a cluster")

@@ -7,6 +7,7 @@ from typing import TypeAlias
 import msgspec
 
 from raftcache.common.build import build_in
+from raftcache.common.system.process_state import is_alive
 from raftcache.common.text.program import PROGRAM
 from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
 from raftcache.settings import LIVE_SETTINGS, shared_values
@@ -18,18 +19,19 @@ from ..config.cluster_file import read_spec
 from ..config.spec import GATEWAY, Spec
 from ..config.table import settings_as_text
 from ..folder.paths import Paths
-from ..folder.state import ClusterState
+from ..folder.restart_advice import (
+    full_restart,
+    keeping_keys,
+    rebuild_from_snapshot,
+    restart_of_nodes,
+)
+from ..folder.state import MEMORY, ClusterState
 from ..supervision import gateway
 from ..supervision.gateway import GatewayView
 from ..supervision.supervisor import Supervisor
-from .volatile_data import MEMORY, require_same_durability
+from .volatile_data import require_same_durability
 
 SettingsByProcess: TypeAlias = dict[str, dict[str, str]]
-
-_KEEP_DATA = (
-    f"or make a new cluster with the same data, once this one is down:  {PROGRAM} snapshot save "
-    f"FILE --offline && {PROGRAM} snapshot restore FILE --wipe && {PROGRAM} up"
-)
 
 
 class Change(msgspec.Struct, frozen=True):
@@ -104,11 +106,11 @@ def compare(
         and build_in(package) != build
     ):
         # supervisord takes the code from another installation than this command.
-        command = _full_restart(state)
+        command = full_restart(state)
     elif _unsupported_nodes(view):
-        command = _full_restart(state)
+        command = full_restart(state)
     elif needs_restart:
-        command = f"{PROGRAM} restart --rolling"
+        command = restart_of_nodes(state)
     if problem:
         command = f"correct {FILE_NAME}, then {command}"
     outdated = [difference for difference in found if difference.build or difference.settings]
@@ -154,9 +156,15 @@ def applied_settings(before: SettingsByProcess, after: SettingsByProcess) -> lis
     return [AppliedSetting(*change, names) for change, names in processes.items()]
 
 
-def _full_restart(state: ClusterState) -> str:
-    loss = "   (loses the data, which is only in memory)" if state.durability == MEMORY else ""
-    return f"{PROGRAM} down && {PROGRAM} up{loss}"
+def _new_cluster_hint(state: ClusterState) -> str:
+    is_running = state.supervisor is not None and is_alive(state.supervisor)
+    if state.durability != MEMORY:
+        commands = rebuild_from_snapshot(is_in_memory=False)
+    elif is_running:
+        commands = keeping_keys(f"{PROGRAM} up --wipe")
+    else:
+        return f"or make a new cluster:  {PROGRAM} up --wipe"
+    return f"or make a new cluster with the same data:  {commands}"
 
 
 def _unsupported_nodes(view: ClusterView) -> dict[str, str]:
@@ -176,7 +184,7 @@ def require_supported_nodes(state: ClusterState, view: ClusterView) -> None:
         nodes = ", ".join(f"{name} runs {build}" for name, build in sorted(builds.items()))
         raise BadConfiguration(
             f"nothing was changed, because {nodes}; {UPGRADE_PATH}",
-            hint=f"upgrade all nodes at once:  {_full_restart(state)}",
+            hint=f"upgrade all nodes at once:  {full_restart(state)}",
         )
 
 
@@ -192,7 +200,7 @@ def require_changeable(paths: Paths, state: ClusterState, spec: Spec) -> None:
     if (policy := Supervisor(paths).restart_policy()) not in {None, spec.restart}:
         raise BadConfiguration(
             f"restart: {spec.restart} can't replace {policy} while the cluster runs",
-            hint=f"write restart: {policy}   in {FILE_NAME}\nor apply it:  {_full_restart(state)}",
+            hint=f"write restart: {policy}   in {FILE_NAME}\nor apply it:  {full_restart(state)}",
         )
 
 
@@ -206,7 +214,7 @@ def require_same_authentication(state: ClusterState, spec: Spec) -> None:
         running = "on" if state.authentication else "off"
         raise BadConfiguration(
             f"authentication: can't change while the cluster runs, so it is still {running}",
-            hint=f"apply it:  {_full_restart(state)}",
+            hint=f"apply it:  {full_restart(state)}",
         )
 
 
@@ -219,14 +227,15 @@ def require_same_identity(state: ClusterState, spec: Spec) -> None:
     if state.cluster and spec.cluster != state.cluster:  # "" after cluster.json was rebuilt
         raise BadConfiguration(
             f"the cluster here is called '{state.cluster}', not '{spec.cluster}'",
-            hint=f"write cluster: {state.cluster}   in {FILE_NAME}\n{_KEEP_DATA}",
+            hint=f"write cluster: {state.cluster}   in {FILE_NAME}\n" + _new_cluster_hint(state),
         )
     moved = spec.base_port is not None and spec.base_port != state.base_port
     if moved or spec.host != state.host:
+        setting = f"base_port: {state.base_port}" if moved else f"host: {state.host}"
         raise BadConfiguration(
             f"the cluster here uses {state.host} and base_port {state.base_port}; the addresses of "
             "its nodes can't be changed",
-            hint=f"write base_port: {state.base_port}   in {FILE_NAME}\n{_KEEP_DATA}",
+            hint=f"write {setting}   in {FILE_NAME}\n" + _new_cluster_hint(state),
         )
 
 

@@ -9,16 +9,16 @@ from collections.abc import Callable
 
 from raftcache.common.text.program import PROGRAM
 
+from ...display import counted
 from ...errors import BadConfiguration, UsageError
 from ..config.spec import Spec
 from ..folder.data_folders import delete_all
 from ..folder.guard import require_disposable
 from ..folder.paths import Paths
-from ..folder.state import ClusterState, load, save
+from ..folder.restart_advice import keeping_keys, rebuild_from_snapshot, restart_of_nodes
+from ..folder.state import MEMORY, ClusterState, load, save
 from ..supervision.supervisor import Supervisor
 from .stop import kill_leftovers
-
-MEMORY = "memory"
 
 
 def reset_if_data_lost(paths: Paths, spec: Spec, notify: Callable[[str], None]) -> None:
@@ -54,8 +54,9 @@ def require_surviving_majority(state: ClusterState, names: list[str], verb: str)
     voters = set(state.voters())
     if state.durability == MEMORY and len(voters - set(names)) < state.quorum():
         raise UsageError(
-            f"{verb} of {len(names)} nodes at once would lose all data (durability: memory)",
-            hint=f"{PROGRAM} {verb} --rolling   keeps the data: one node at a time",
+            f"{verb} of {counted(len(names), 'node')} at once would lose all data "
+            "(durability: memory)",
+            hint=restart_of_nodes(state),
         )
 
 
@@ -77,12 +78,12 @@ def require_same_durability(state: ClusterState, spec: Spec, *, alive: bool) -> 
         raise BadConfiguration(
             "storage.durability: memory does not use the data that the nodes have on disk",
             hint=f"durability: {state.durability}   keeps the data\n"
-            f"{PROGRAM} up --wipe   deletes it and makes a new cluster",
+            f"or, while the cluster runs:  {keeping_keys(f'{PROGRAM} up --wipe')}\n"
+            f"{PROGRAM} up --wipe   deletes the data and makes a new cluster",
         )
     if alive:
         raise BadConfiguration(
             f"storage.durability: {spec.durability} needs a new cluster, because the running nodes "
             "have their data in memory",
-            hint=f"{PROGRAM} snapshot save FILE   keeps the data\n"
-            f"{PROGRAM} up --wipe   deletes it and makes a new cluster",
+            hint=rebuild_from_snapshot(is_in_memory=True),
         )

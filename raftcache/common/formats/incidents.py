@@ -18,6 +18,7 @@ UNUSABLE_DATA: Final = "unusable data"
 """Begins the last message of a node that ends because its data is damaged or incomplete."""
 DIVERGED_DATA: Final = f"{UNUSABLE_DATA}: ALARM"
 """The same for a node whose state differs from that of the others, although its files are sound."""
+_NO_STATE: Final = re.compile(r"holds no state of a node: (\S+) is missing")
 CRASH_LOOP_MS: Final = 60_000
 """A process keeps crashing if it has crashed twice in a row within this time."""
 
@@ -90,8 +91,27 @@ def parse_alarm(line: str) -> Incident | None:
 
 def ends_with_damage(log: Path, kind: str = UNUSABLE_DATA) -> bool:
     """Return whether the last line of a node's log says that the node can't use its data."""
+    return _last_message(log).startswith(f" ERROR {kind}: ")
+
+
+def is_still_damaged(log: Path, folder: Path) -> bool:
+    """Return whether a node has refused its folder, and nobody has repaired the folder since."""
+    if not ends_with_damage(log):
+        return False
+    if ends_with_damage(log, DIVERGED_DATA):
+        return True
+    try:
+        if missing := _NO_STATE.search(_last_message(log)):
+            return not (folder / missing[1]).exists()  # A disk that is mounted late has old times.
+        changed_ns = max(path.lstat().st_ctime_ns for path in (folder, *folder.iterdir()))
+        return changed_ns <= log.stat().st_mtime_ns
+    except OSError:
+        return True
+
+
+def _last_message(log: Path) -> str:
     lines = LogTail(log, READ_BYTES_MAX).new_lines()
-    return bool(lines) and lines[-1][STAMP_LENGTH:].startswith(f" ERROR {kind}: ")
+    return lines[-1][STAMP_LENGTH:] if lines else ""
 
 
 def keeps_crashing(supervisor_log: Path, name: str) -> bool:

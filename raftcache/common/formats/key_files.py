@@ -12,6 +12,7 @@ being rotated, the files contain both the old and the new key.
 import hashlib
 import ipaddress
 import os
+import shlex
 import stat
 from collections.abc import Iterable
 from pathlib import Path
@@ -118,9 +119,10 @@ def read_node_keys(folder: str | Path, name: str) -> NodeKeys:
     """
     path = Path(folder) / node_file(name)
     if not path.exists() and (Path(folder) / TRUSTED_FILE).exists():
+        credential = shlex.join([str(Path(folder).resolve()), name])
         raise KeyFileError(
-            f"{path} does not exist. Create it with:"
-            f"  raftcache credentials add {folder} {name} --node"
+            f"{path} does not exist. Put it back, or revoke any lost credential of {name} and "
+            f"create it with:  raftcache credentials add {credential} --node"
         )
     found = _read(path, NodeKeys)
     if found.name != name:

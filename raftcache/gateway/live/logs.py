@@ -8,7 +8,7 @@ from raftcache.common.formats.incidents import (
     STAMP_LENGTH,
     SUPERVISOR,
     CrashParser,
-    ends_with_damage,
+    is_still_damaged,
     keeps_crashing,
     monotonic_ms,
 )
@@ -37,7 +37,8 @@ def failure_of(node: NodeAddress, process: str) -> str:
     if not node.log or process not in {ENDED.state, "running"}:
         return ""
     paths = log_paths([node])
-    if process == ENDED.state and ends_with_damage(paths[node.id]):
+    folder = paths[node.id].parent.parent / "nodes" / node.id
+    if process == ENDED.state and is_still_damaged(paths[node.id], folder):
         return DAMAGED
     return CRASHING if keeps_crashing(paths[SUPERVISOR], node.id) else ""
 

@@ -134,6 +134,7 @@ class _Cluster:
     def __init__(self, names: Iterable[str], *, is_local: bool) -> None:
         self.nodes = {name: _Node() for name in names}
         self._is_local = is_local
+        self._is_volatile = False
 
     def add(self, event: Event) -> bool:
         """Process an event; return whether that may change the judgement."""
@@ -173,8 +174,11 @@ class _Cluster:
     def judge(self, now_ms: float = float("-inf")) -> Health:
         """Return the judgement. With a time, nodes that were not heard lately are silent."""
         unknown = SILENT if self._is_local else UNREACHABLE
+        self._is_volatile |= any(
+            node.fields.get("durability") == "memory" for node in self.nodes.values()
+        )
         nodes = [
-            Observation(name, node.process or unknown)
+            Observation(name, node.process or unknown, is_volatile=self._is_volatile)
             if node.process or not node.fields or now_ms > node.silent_ms
             else _answering(name, node.status)
             for name, node in self.nodes.items()

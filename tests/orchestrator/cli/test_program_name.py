@@ -39,8 +39,8 @@ def output_of(packages: Path, folder: Path, *arguments: str) -> str:
 @pytest.mark.parametrize(
     ("arguments", "suggested"),
     [
-        (["delete", "--prefix", ""], "raftcache up --wipe"),
-        (["--json", "delete", "--prefix", ""], "raftcache up --wipe"),
+        (["delete", "--prefix", ""], "raftcache keys"),
+        (["--json", "delete", "--prefix", ""], "raftcache keys"),
         (["get", "--help"], "raftcache get greeting"),
     ],
 )

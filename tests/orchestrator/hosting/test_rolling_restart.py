@@ -7,7 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from orchestrator.admin.cluster import Members
-from orchestrator.errors import TryAgain
+from orchestrator.errors import TryAgain, UsageError
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.lifecycle import process_control
 from orchestrator.hosting.membership import effects
 from tests.support.shell import cluster_in
@@ -20,7 +22,7 @@ class SlowlyJoining:
     def __init__(self, size, polls):
         self.names = [f"n{number}" for number in range(1, size + 1)]
         self.stopped = []
-        self.state = SimpleNamespace(durability="memory")
+        self.state = new_state(Spec(durability="memory"), size, 7400)
         self.view = view_of(*[node(name, status={}) for name in self.names])
         self.paths = None
         self._polls = polls
@@ -63,6 +65,16 @@ def restart(paths, monkeypatch):
         process_control.restart(paths, ["all"], rolling=True, seconds=seconds)
 
     return run
+
+
+@pytest.mark.parametrize("size", [1, 2])
+def test_no_node_stops_if_the_other_nodes_could_not_return_its_data(restart, size):
+    nodes = SlowlyJoining(size, polls=1)
+
+    with pytest.raises(UsageError, match="would lose all data"):
+        restart(nodes, 1)
+
+    assert not nodes.stopped
 
 
 @pytest.mark.parametrize("size", [3, 4, 5])

@@ -152,3 +152,65 @@ def test_nodes_of_other_hosts_get_no_local_command():
 
 def test_nodes_that_are_creating_a_cluster_have_lost_nothing():
     assert not health_of(*(answering(name, role="joining") for name in NAMES)).advice
+
+
+def cluster_of(states, durability):
+    """A number is the last entry that a follower has applied."""
+    names = [f"n{number}" for number in range(1, len(states) + 1)]
+    known = {"voters": names, "durability": durability, "cluster_id": "a"}
+    for name, state in zip(names, states, strict=True):
+        if state.isdigit():
+            yield answering(name, applied=int(state), **known)
+        elif state in {"leader", "joining"}:
+            yield answering(name, role=state, **known)
+        else:
+            yield Observation(name, state, is_volatile=durability == "memory")
+
+
+RESCUE = "snapshot save rescue.snapshot --from {} && down && up".format
+
+
+@pytest.mark.parametrize("durability", ["fsync", "os", "memory"])
+@pytest.mark.parametrize(
+    ("states", "on_disk", "in_memory"),
+    [
+        ("killed", "start n1", "up"),
+        ("damaged", "recover", "up"),
+        ("paused", "resume n1", "resume n1"),
+        ("5 stopped", "start n2", RESCUE("n1")),
+        ("leader 5 killed", "start n3", "start n3"),
+        ("leader 5 damaged", "replace n3", "replace n3"),
+        ("leader 5 silent", "logs n3", "logs n3"),
+        ("5 silent silent", "logs n2,n3", "logs n2,n3"),
+        ("5 paused killed", "start n3", "resume n2"),
+        ("5 damaged killed", "start n3", RESCUE("n1")),
+        ("killed killed killed", "start n1,n2,n3", "up"),
+        ("joining joining joining", "recover", "down && up"),
+        ("joining paused killed", "start n3 && resume n2", "resume n2"),
+        ("joining silent killed", "start n3", RESCUE("n2")),
+        ("5 9 killed killed killed", "start n3,n4,n5", RESCUE("n2")),
+        ("9 5 joining joining joining", "recover", RESCUE("n1")),
+    ],
+)
+def test_the_least_destructive_command_is_advised(states, on_disk, in_memory, durability):
+    command = health_of(*cluster_of(states.split(), durability)).next_command
+
+    assert command.replace("bin/cluster ", "") == (in_memory if durability == "memory" else on_disk)
+
+
+@pytest.mark.parametrize(("state", "command"), [("killed", "start n4,n5"), ("starting", "")])
+def test_added_voters_that_an_outdated_node_has_missed_are_counted(state, command):
+    lost = [Observation(name, "damaged") for name in ("n1", "n2")]
+    added = [Observation(name, state) for name in ("n4", "n5")]
+
+    missing = Diagnosis([*lost, answering("n3"), *added], None, is_local=True).missing_majority()
+
+    assert (missing.command_line.removeprefix("bin/cluster ") if missing else "") == command
+
+
+def test_the_voters_are_taken_from_the_newest_log_even_before_it_is_committed_again():
+    five = [*NAMES, "n4", "n5"]
+    outdated = answering("n3", commit=5, last_term=1, last_index=20)
+    restarted = answering("n4", commit=0, last_term=2, last_index=9, voters=five)
+
+    assert Diagnosis([outdated, restarted], None, is_local=False).voters.everyone == set(five)

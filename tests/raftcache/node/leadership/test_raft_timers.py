@@ -85,6 +85,43 @@ def test_an_idle_leader_without_a_majority_steps_down_at_its_timeout() -> None:
     assert timeout_ms - HEARTBEAT_MS <= cluster.run_until(lambda: not raft.is_leader) <= timeout_ms
 
 
+@pytest.mark.parametrize("writes", [1, 2, 3])
+def test_a_follower_that_hears_nothing_more_stores_deferred_entries_on_time(writes) -> None:
+    """Each later entry restarts its election timer, but not the wait of the first entry."""
+    cluster, leader, followers = idle_cluster()
+    states = [cluster.process(name).server.raft.state for name in followers]
+    for _ in range(100):
+        cluster.request(leader, "set", key="a", value="v")
+        cluster.run_ms(TICK_MS)
+        state = max(states, key=lambda state: state.deferred_ticks)
+        if state.deferred_ticks - state.election_ticks == writes:
+            break
+    else:
+        pytest.fail("no follower defers its entries")
+    cluster.pause(leader)
+    left_ms = HEARTBEAT_MS - (state.deferred_ticks - 1) * TICK_MS
+
+    assert cluster.run_until(lambda: state.deferred_response is None) <= left_ms
+
+
+def wakes_at_every_tick(cluster, name) -> bool:
+    tasks = count_tasks(cluster, name)
+    cluster.run_ms(HEARTBEAT_MS)
+    return tasks[Task.TICK] >= SLEEPY.heartbeat_ticks - 1
+
+
+@pytest.mark.parametrize("asks_leader", [True, False])
+def test_a_node_does_not_sleep_while_a_read_waits_for_other_nodes(asks_leader) -> None:
+    cluster, leader, (follower, _) = idle_cluster()
+    name = leader if asks_leader else follower
+    assert not wakes_at_every_tick(cluster, name)
+    isolate(cluster, name)
+
+    cluster.request(name, "get", key="a")
+
+    assert wakes_at_every_tick(cluster, name)
+
+
 def test_a_pause_of_all_idle_nodes_starts_no_election() -> None:
     cluster, leader, followers = idle_cluster()
     before = elections(cluster)
