@@ -145,6 +145,17 @@ def test_a_node_whose_files_are_back_is_started(user, tmp_path):
         user.assert_repaired()
 
 
+def test_running_nodes_whose_folders_were_deleted_are_restarted(user):
+    user.begin("fsync", 3)
+    for folder in list(user.nodes.iterdir()):
+        shutil.rmtree(folder)
+    wait_until(lambda: "n1,n2,n3" in user.output("status"), "all nodes have noticed it")
+
+    user.follow("status", "restart")
+
+    user.assert_repaired()
+
+
 def test_voters_that_the_only_running_node_has_missed_are_started(user):
     user.begin("os", 3)
     user.type("stop n3", "scale 5", "kill all")

@@ -266,7 +266,7 @@ def test_the_suggested_command_retries_the_jobs_of_the_inspected_cluster(
 
     (line,) = [line for line in lines if line.startswith("bin/cluster") and name in line]
     words = shlex.split(line.partition("   ")[0])[1:]
-    assert words[:3] == ["queue", *where]
+    assert words[:3] == [*where, "queue"]
     (line,) = [line for line in screen(running, *words).splitlines() if " retry " in line]
     words = shlex.split(line.partition("   ")[0])[1:]
     assert screen(running, *words) == "retried 1 job\n"

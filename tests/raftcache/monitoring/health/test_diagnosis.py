@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 
 from orchestrator.hosting.lifecycle.recover import once_started
-from raftcache.alarms import snapshot_lost
+from raftcache.alarms import log_deleted, snapshot_lost
 from raftcache.errors import CorruptRecord
 from raftcache.monitoring.health.diagnosis import Diagnosis
 from raftcache.monitoring.health.observations import Observation, latest_leader, state_of
@@ -187,7 +187,7 @@ RESCUE = "snapshot save rescue.snapshot --from {} && down && up".format
         ("killed killed killed", "start n1,n2,n3", "up"),
         ("joining joining joining", "recover", "down && up"),
         ("joining paused killed", "start n3 && resume n2", "resume n2"),
-        ("joining silent killed", "start n3", RESCUE("n2")),
+        ("joining silent killed", "start n3", "logs n2"),
         ("5 9 killed killed killed", "start n3,n4,n5", RESCUE("n2")),
         ("9 5 joining joining joining", "recover", RESCUE("n1")),
     ],
@@ -206,6 +206,32 @@ def test_added_voters_that_an_outdated_node_has_missed_are_counted(state, comman
     missing = Diagnosis([*lost, answering("n3"), *added], None, is_local=True).missing_majority()
 
     assert (missing.command_line.removeprefix("bin/cluster ") if missing else "") == command
+
+
+@pytest.mark.parametrize(
+    ("alarm", "names", "command", "is_refused"),
+    [
+        (log_deleted(["wal"], ""), "n1", "restart n1", True),
+        (log_deleted(["wal"], ""), "n2", "restart n2", False),
+        (log_deleted(["wal"], ""), "n2 n3", "restart n2,n3", True),
+        (log_deleted(["wal"], "the disk is full"), "n1", "", True),
+        ("log_deleted: wal is missing or truncated", "n1", "replace n1", False),
+    ],
+)
+def test_a_node_without_its_files_is_restarted_if_it_can_store_them(
+    alarm, names, command, is_refused
+):
+    roles = {"n1": "leader", "n2": "follower", "n3": "follower"}
+
+    health = health_of(
+        *(
+            answering(name, role=role, alarms=[alarm] if name in names else [])
+            for name, role in roles.items()
+        )
+    )
+
+    assert health.next_command.removeprefix("bin/cluster ") == command
+    assert any("writes are refused" in problem for problem in health.problems) == is_refused
 
 
 def test_the_voters_are_taken_from_the_newest_log_even_before_it_is_committed_again():

@@ -54,6 +54,15 @@ def test_first_verdict_waits_until_all_nodes_report_or_time_out():
     assert derived("health", members(0), members(2 * SILENT_MS))[0]["verdict"] == "unknown"
 
 
+@pytest.mark.parametrize(("durability", "command"), [("os", "start n1,n2,n3"), ("memory", "up")])
+def test_the_durability_is_remembered_when_all_nodes_have_ended(durability, command):
+    heard = [{**report, "durability": durability} for report in reports(10)]
+
+    found = derived("health", members(0), *heard, members(20, "ended"))
+
+    assert found[-1]["next_command"] == f"bin/cluster {command}"
+
+
 def test_a_change_has_the_time_of_its_cause_and_repeated_states_add_nothing():
     ended = event(250.5, "n1", "process", state="ended")
     events = [members(0), *reports(10), *reports(110), ended, *reports(900, "n2", "n3")]
