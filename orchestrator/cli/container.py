@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from ..display import shell_word
 from ..errors import OrchestratorError, UnusablePath
@@ -27,7 +27,7 @@ def adapt_hint(error: OrchestratorError, *, plaintext: bool) -> None:
     if isinstance(error, UnusablePath):
         kept = [] if is_certain else error.hint.splitlines()
         error.hint = "\n".join([*kept, *_volume_cures(error.path.absolute())])
-    elif f"{PROGRAM} " in error.hint and (folder := working_folder()):
+    elif f"{PROGRAM_NAME} " in error.hint and (folder := working_folder()):
         error.hint += (
             "\nto run such a command while the container is stopped:\n"
             f"{_RUN} --user {os.getuid()}:{os.getgid()} --workdir {shell_word(folder)} "

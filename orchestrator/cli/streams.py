@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import IO
 
 from ..admin.snapshots import refuse_target
-from ..errors import CheckFailed, UsageError
-from ..files import open_private
+from ..errors import CheckFailed, OrchestratorError, UsageError
+from ..files import open_private, temporary_folder
 from ..hosting.folder.paths import describe_non_file
 from ..progress import ProgressNotes
 from ..units import format_size
@@ -78,21 +78,62 @@ def open_input(name: str, notes: ProgressNotes) -> Iterator[IO[bytes]]:
         UsageError: the file can't be read.
         CheckFailed: the copy can't be written.
     """
-    if name == "-" and ("stdin" in closed_streams or sys.stdin.isatty()):
-        raise UsageError("name a FILE, or send the data to standard input")
     with ExitStack() as stack:
-        try:
-            file = sys.stdin.buffer if name == "-" else stack.enter_context(Path(name).open("rb"))
-        except OSError as error:
-            is_folder = isinstance(error, IsADirectoryError)
-            reason = describe_non_file(Path(name)) if is_folder else error.strerror
-            raise UsageError(f"{name} can't be read: {reason}") from error
+        file = _open(name, stack)
         if file.seekable() and file.tell() == 0:
             yield file
             return
         copy = stack.enter_context(tempfile.TemporaryFile())
         _copy(file, copy, notes)
         yield copy
+
+
+@contextmanager
+def input_path(name: str, notes: ProgressNotes) -> Iterator[Path]:
+    """Yield the path of a file, or of a temporary copy of standard input or a pipe.
+
+    Raises:
+        UsageError: the stream can't be read, or is empty.
+        CheckFailed: the copy can't be written.
+    """
+    if name != "-" and not Path(name).is_fifo():
+        try:
+            yield Path(name)
+        except OrchestratorError as error:
+            if Path(name).is_file() and not os.access(name, os.R_OK):
+                error.hint = "name - instead, and send the file to standard input: - < FILE"
+            raise
+        return
+    with ExitStack() as stack:
+        path = stack.enter_context(temporary_folder()) / "input"
+        with path.open("wb") as copy:
+            _copy(_open(name, stack), copy, notes)
+        if not path.stat().st_size:
+            raise UsageError(
+                f"nothing was done: {describe_input(name)} is empty",
+                hint="`docker exec` and `kubectl exec` pass their input on only with -i",
+            )
+        try:
+            yield path
+        except OrchestratorError as error:
+            error.message = error.message.replace(str(path), describe_input(name))
+            raise
+
+
+def describe_input(name: str) -> str:
+    """Return the name of an input for messages."""
+    return "standard input" if name == "-" else name
+
+
+def _open(name: str, stack: ExitStack) -> IO[bytes]:
+    if name == "-" and ("stdin" in closed_streams or sys.stdin.isatty()):
+        raise UsageError("name a FILE, or send the data to standard input")
+    try:
+        return sys.stdin.buffer if name == "-" else stack.enter_context(Path(name).open("rb"))
+    except OSError as error:
+        is_folder = isinstance(error, IsADirectoryError)
+        reason = describe_non_file(Path(name)) if is_folder else error.strerror
+        raise UsageError(f"{name} can't be read: {reason}") from error
 
 
 def _copy(source: IO[bytes], copy: IO[bytes], notes: ProgressNotes) -> None:

@@ -31,6 +31,7 @@ _ADDRESS = "192.0.2.2"
 _CLONE_NEWNET = 0x40000000
 _NAMESPACES = ("--mount", "--net", "--pid", "--uts")
 _SET_UP = f"""
+cat
 ip link set lo up
 ip address add {_ADDRESS}/32 dev lo
 hostname "$NAME"
@@ -48,6 +49,7 @@ mount -t proc proc root/proc
 pivot_root root root/host
 cd /
 umount --lazy /host
+for folder in $READ_ONLY; do mount -o remount,bind,ro "$folder"; done
 exec "$@"
 """
 
@@ -68,22 +70,42 @@ class Container(ExitStack):
     Containers with the same ``folder`` have the same volume. ``programs`` has `raftcache`.
     """
 
-    def __init__(self, folder, programs, command, variables):
+    def __init__(
+        self,
+        folder,
+        programs,
+        command,
+        variables,
+        *,
+        user="",
+        workdir="/data",
+        entrypoint="",
+        read_only=(),
+    ):
         super().__init__()
-        user, group = instructions("USER")[0].split(":")
-        self.volume = folder / "volume"
-        self.volume.mkdir(mode=0o700, exist_ok=True)
-        os.chown(self.volume, int(user), int(group))
+        user, _, group = (user or instructions("USER")[0]).partition(":")
+        self.volume = self.create_volume(folder)
         (folder / "root").mkdir(exist_ok=True)
-        self._as_user = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups"]
-        self._as_user += ["env", "--chdir=/data"]
+        self._as_user = ["setpriv", f"--reuid={user}", f"--regid={group or 0}", "--clear-groups"]
+        self._as_user += ["env", f"--chdir={workdir}"]
         self._environment = {
             **dict(line.split("=", 1) for line in instructions("ENV")),
             "PATH": f"{programs}:/usr/sbin:/usr/bin:/sbin:/bin",
+            "READ_ONLY": " ".join(read_only),
             **variables,
         }
-        self._log = folder / "container.log"
-        self._start(folder, programs, json.loads(instructions("ENTRYPOINT")[0]) + command)
+        self._log = folder / f"container-{secrets.token_hex(4)}.log"
+        program = [entrypoint] if entrypoint else json.loads(instructions("ENTRYPOINT")[0])
+        self._start(folder, programs, program + command)
+
+    @staticmethod
+    def create_volume(folder):
+        """Return the volume. A new volume has the owner and the mode of the image's folder."""
+        volume = folder / "volume"
+        if not volume.exists():
+            volume.mkdir(mode=0o700)
+            os.chown(volume, *map(int, instructions("USER")[0].split(":")))
+        return volume
 
     def _start(self, folder, programs, command):
         needed = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc", sys.base_prefix, sys.prefix]
@@ -95,30 +117,36 @@ class Container(ExitStack):
                 [*set_up, *self._as_user, *command],
                 cwd=folder,
                 env={**self._environment, "FOLDERS": folders, "NAME": secrets.token_hex(6)},
-                stdin=subprocess.DEVNULL,
+                stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=subprocess.STDOUT,
             )
         (self.first_process,) = wait_until(psutil.Process(self._engine.pid).children)
+        self._engine.stdin.close()  # Until now, even a short command could not end.
         self.callback(self._kill)
+
+    def is_running(self):
+        return self._engine.poll() is None
 
     def logs(self):
         return self._log.read_text()
 
     def await_log(self, text):
-        wait_until(lambda: text in self.logs() or self._engine.poll() is not None, text)
+        wait_until(lambda: text in self.logs() or not self.is_running(), text)
         assert text in self.logs(), self.logs()
 
-    def execute(self, *command):
+    def execute(self, *command, stdout=subprocess.PIPE, text=True, **options):
         """Run a command as `docker exec` does."""
         enter = ["nsenter", f"--target={self.first_process.pid}", *_NAMESPACES]
         return subprocess.run(
             [*enter, *self._as_user, *command],
             env=self._environment,
-            capture_output=True,
-            text=True,
+            stdout=stdout,
+            stderr=subprocess.PIPE,
+            text=text,
             timeout=BOUND_S,
             check=False,
+            **options,
         )
 
     def publish(self, port):

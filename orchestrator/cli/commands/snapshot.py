@@ -28,7 +28,11 @@ _OPTIONS = {
 
 @command(
     argument("what", choices=list(_OPTIONS), metavar="save|inspect|restore"),
-    argument("path", metavar="FILE", help="save: also a folder, a pipe, or - for standard output"),
+    argument(
+        "path",
+        metavar="FILE",
+        help="also a pipe, or - for standard input or output; save: also a folder",
+    ),
     argument(
         "--keep",
         type=number(1, 100_000),
@@ -65,6 +69,7 @@ def run_snapshot(call: CommandCall) -> None:
         bin/cluster snapshot save - | gzip > monday.snapshot.gz
         bin/cluster snapshot inspect monday.snapshot
         bin/cluster snapshot restore monday.snapshot --nodes 5 && bin/cluster up
+        gunzip < monday.snapshot.gz | bin/cluster snapshot restore -
         bin/cluster snapshot restore monday.snapshot --wipe   # replaces the cluster
     """
     options = call.options
@@ -179,13 +184,16 @@ def _save_file(call: CommandCall, target: Path) -> "Saved":
 
 def _inspect(call: CommandCall) -> None:
     from ...hosting.lifecycle.snapshots import inspect_snapshot
+    from ..streams import describe_input, input_path
 
-    source = Path(call.options.path)
+    source = call.options.path
     console = call.console
-    found = inspect_snapshot(source, ProgressNotes(console.note))
+    notes = ProgressNotes(console.note)
+    with input_path(source, notes) as file:
+        found = inspect_snapshot(file, notes)
     held = found.contents
     taken = found.taken
-    console.say(f"{source} is intact: {format_size(held.size_bytes)}")
+    console.say(f"{describe_input(source)} is intact: {format_size(held.size_bytes)}")
     console.say(f"  taken       {f'{taken:%Y-%m-%d %H:%M:%S} UTC' if taken else 'unknown'}")
     console.say(f"  cluster id  {held.cluster_id}")
     console.say(f"  revision    {held.revision:,}, at log index {held.index:,}")
@@ -195,7 +203,7 @@ def _inspect(call: CommandCall) -> None:
     )
     console.say(f"  sessions    {found.sessions:,}")
     console.document(
-        file=str(source.absolute()),
+        file=_absolute(source),
         taken=taken.isoformat() if taken else None,
         cluster_id=held.cluster_id,
         index=held.index,
@@ -210,6 +218,7 @@ def _inspect(call: CommandCall) -> None:
 
 def _restore(call: CommandCall) -> None:
     from ...hosting.lifecycle.snapshots import restore_snapshot
+    from ..streams import input_path
 
     options = call.options
     if call.remote is not None:
@@ -218,15 +227,18 @@ def _restore(call: CommandCall) -> None:
             f"{call.remote.source}",
             hint="raftcache node --restore FILE   starts a new cluster from it on any host",
         )
-    source = Path(options.path)
-    restored = restore_snapshot(
-        call.paths,
-        source,
-        nodes=options.nodes,
-        wipe=options.wipe,
-        keep_ttl=options.keep_ttl,
-        notify=call.console.note,
-    )
+    source = options.path
+    paths = call.paths
+    with input_path(source, ProgressNotes(call.console.note)) as file:
+        restored = restore_snapshot(
+            paths,
+            Path(source),
+            read_from=file,
+            nodes=options.nodes,
+            wipe=options.wipe,
+            keep_ttl=options.keep_ttl,
+            notify=call.console.note,
+        )
     for warning in restored.warnings:
         call.console.note(f"warning: {warning}")
     state = restored.state
@@ -244,7 +256,7 @@ def _restore(call: CommandCall) -> None:
     call.console.say(f"  the next change gets revision {restored.next_revision}")
     call.console.say(f"{PROGRAM} up   starts it")
     call.console.document(
-        file=str(source.absolute()),
+        file=_absolute(source),
         cluster=state.cluster,
         cluster_id=state.cluster_id,
         nodes=[node.name for node in state.nodes],
@@ -257,3 +269,7 @@ def _restore(call: CommandCall) -> None:
         warnings=restored.warnings,
         seconds=round(restored.seconds, 3),
     )
+
+
+def _absolute(source: str) -> str:
+    return source if source == "-" else str(Path(source).absolute())

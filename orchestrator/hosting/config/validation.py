@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from ...display import shorten
-from ...errors import BadConfiguration
+from ...errors import BadConfiguration, file_error
 from ...units import parse_duration_ms, parse_size_bytes, write_size
 from .characters import unusual_character
 from .yaml_tree import MalformedText, Mapping, Mark, Node, Problem, Scalar, Sequence
@@ -128,7 +128,8 @@ def read_file(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except OSError as error:
-        raise BadConfiguration(f"{path}: can't be read: {error.strerror}") from error
+        error.filename, error.strerror = path, f"can't be read: {error.strerror}"
+        raise file_error(error) from error
 
 
 def parse_file(data: bytes, name: str) -> Node | None:

@@ -25,7 +25,7 @@ from orchestrator.hosting.folder.state import (
     save,
     update_state,
 )
-from orchestrator.hosting.supervision.supervisor import configuration
+from orchestrator.hosting.supervision.supervisor import Supervisor, configuration
 
 
 def test_a_state_is_read_as_it_was_written(paths: Paths) -> None:
@@ -192,15 +192,16 @@ def test_a_socket_can_be_reached_however_long_its_path_is(tmp_path, name):
     assert paths.socket_files() == [paths.admin_socket("n1")], "nothing else is left there"
 
 
-def test_sockets_move_where_the_file_system_takes_none(paths, monkeypatch):
-    class Refused(socket.socket):
-        def bind(self, _address):
-            raise PermissionError(errno.EPERM, "Operation not permitted")
+@pytest.mark.parametrize("call", [(socket.socket, "bind"), (Path, "chmod")], ids=["bind", "chmod"])
+def test_sockets_move_where_the_file_system_takes_none(paths, monkeypatch, call):
+    def refuse(*_):
+        raise OSError(errno.EINVAL, "Invalid argument")
 
-    monkeypatch.setattr(socket, "socket", Refused)
+    monkeypatch.setattr(*call, refuse)
     moved = paths.make_sockets()
     try:
         assert moved != paths.run
+        assert paths.socket_files() == []
         assert moved.stat().st_mode & 0o777 == 0o700
         assert len(os.fsencode(moved / "supervisor.sock")) <= SOCKET_PATH_BYTES_MAX
         assert paths.make_sockets() == moved, "the second time it is there already"
@@ -210,8 +211,39 @@ def test_sockets_move_where_the_file_system_takes_none(paths, monkeypatch):
         moved.rmdir()
 
 
-def test_a_sockets_folder_that_others_can_enter_is_refused(paths: Paths) -> None:
+@pytest.mark.processes
+def test_a_failed_start_of_supervisord_shows_its_reason(paths):
+    paths.conf.write_text("")
+
+    with pytest.raises(BadConfiguration, match="does not include supervisord section"):
+        Supervisor(paths).launch("run")
+
+
+@pytest.mark.parametrize(
+    ("name", "place", "mode"),
+    [(".cluster", ".", 0o700), ("dedicated", "..", 0o700), ("shared", ".", 0o770)],
+)
+def test_only_the_files_of_the_cluster_become_private_again(tmp_path, name, place, mode):
+    paths = Paths(tmp_path / name, None)
+    paths.make()
+    paths.credentials.mkdir()
+    other = paths.state / place / "notes"
+    own = [paths.lock, paths.token, paths.tokens, paths.client_credential("admin"), paths.log("n1")]
+    for file in (*own, other):
+        file.touch()
+    (paths.logs / "link").symlink_to(other)
+    for path in tmp_path.rglob("*"):
+        path.chmod(0o770 if path.is_dir() else 0o660)
+
+    paths.make()
+
+    assert {file.stat().st_mode & 0o777 for file in own} == {0o600}
+    assert [path.stat().st_mode & 0o777 for path in (other, paths.state)] == [0o660, mode]
+
+
+def test_a_sockets_folder_that_stays_open_to_others_is_refused(paths, monkeypatch):
     paths.sockets.chmod(0o777)
+    monkeypatch.setattr(Path, "chmod", lambda *_: None)
 
     with pytest.raises(BadConfiguration, match="not a private folder of yours"):
         paths.make()

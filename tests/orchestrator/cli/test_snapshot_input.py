@@ -1,0 +1,62 @@
+"""`snapshot restore` and `snapshot inspect` read standard input and pipes."""
+
+import os
+import sys
+
+import pytest
+
+from tests.support.shell import SMALL_LOG, cluster_in
+
+pytestmark = pytest.mark.processes
+
+
+@pytest.fixture(scope="module")
+def shell(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("input")
+    with cluster_in(folder, f"nodes: 1\nbase_port: auto\n{SMALL_LOG}") as shell:
+        shell.document("set", "a", "b")
+        shell.document("snapshot", "save", "saved")
+        yield shell
+
+
+@pytest.fixture
+def send(shell, monkeypatch):
+    """Return a function that sends the backup to standard input, and returns the pipe's path."""
+    reading, writing = os.pipe()
+
+    def send(length=None):
+        os.write(writing, (shell.folder / "saved").read_bytes()[:length])
+        os.close(writing)
+        return f"/dev/fd/{reading}"
+
+    with os.fdopen(reading) as pipe:
+        monkeypatch.setattr(sys, "stdin", pipe)
+        yield send
+
+
+@pytest.mark.parametrize("action", [["inspect"], ["restore", "--wipe"]])
+@pytest.mark.parametrize("by_path", [False, True])
+def test_a_backup_is_read_from_a_pipe(shell, send, action, by_path):
+    path = send()
+    name = path if by_path else "-"
+
+    document = shell.document("snapshot", *action, name)
+
+    assert (document["keys"], document["file"]) == (1, name)
+
+
+@pytest.mark.parametrize(("length", "code"), [(0, 64), (-1, 78)])
+def test_incomplete_input_deletes_nothing(shell, send, length, code):
+    before = shell.remembered()
+    send(length)
+
+    document = shell.document("snapshot", "restore", "-", "--wipe", code=code)
+
+    assert "standard input" in document["message"]
+    assert shell.remembered() == before
+
+
+def test_the_advice_names_no_temporary_file(shell, send):
+    send()
+
+    assert "restore - --wipe" in shell.document("snapshot", "restore", "-", code=78)["hint"]
