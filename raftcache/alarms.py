@@ -43,6 +43,7 @@ class Alarm(StrEnum):
     SLOW_DISK = "slow_disk"
     SNAPSHOT_LOST = "snapshot_lost"
     SOLE_VOTER = "sole_voter"
+    TOO_MANY_CLIENTS = "too_many_clients"
     TRUSTED_KEYS_DIFFER = "trusted_keys_differ"
     """No node reports this alarm. It is derived by comparing the statuses of the nodes."""
     WORKERS_WAIT = "workers_wait"
@@ -231,6 +232,15 @@ def workers_wait(settings: str) -> str:
 def removed(message: str) -> str:
     """Return the alarm for a removed node. ``message`` is also the error that requests get."""
     return _alarm(Alarm.REMOVED, message)
+
+
+def too_many_clients(limit: int) -> str:
+    """Return the alarm for a node that closes new connections."""
+    return _alarm(
+        Alarm.TOO_MANY_CLIENTS,
+        f"new connections are closed, because the node has reached limits.clients ({limit:,}). "
+        "Close unused clients, or raise that setting",
+    )
 
 
 def trusted_keys_differ(others: Sequence[str]) -> str:

@@ -48,6 +48,7 @@ class BaseNode:
     """The time of a monotonic clock when the present turn began."""
     started_ms: int = 0
     client_count: int = 0
+    has_too_many_clients: bool = False
     counters: Counters = field(default_factory=Counters)
     trusted_keys: str | None = None
     """The digest of the trusted credentials; None without credentials."""

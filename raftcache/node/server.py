@@ -10,6 +10,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, NamedTuple
 
+from raftcache.alarms import too_many_clients
 from raftcache.common.formats.key_files import ClientRole
 from raftcache.errors import MalformedFrames
 from raftcache.metrics import Histogram
@@ -260,6 +261,8 @@ class Server(NodeContext):
             *self._check_restore(),
             *self.router.alarms(),
         ]
+        if self.has_too_many_clients:
+            alarms.append(too_many_clients(self.limits.clients))
         if self._alarm_log is not None:
             self._alarm_log.update(alarms)
             self._alarms_due_ms = self.now_ms + ALARM_CHECK_MS

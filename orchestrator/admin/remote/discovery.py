@@ -100,6 +100,7 @@ def unreachable(endpoints: Iterable[str], source: str, key: ClientKey | None) ->
     found = reasons(endpoints, key)
     hint = "check that the nodes run, and that these are their ports for clients"
     if any(_SILENT in reason for reason in found):
+        hint += "\na node that has reached limits.clients says so in its log"
         hint += "\nover a slow link, raise --timeout"
     return NoCluster(
         "\n".join([f"no node answers at the addresses in {source}", *found]), hint=hint
