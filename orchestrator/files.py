@@ -15,10 +15,10 @@ from typing import Any, BinaryIO
 import msgspec
 
 from raftcache.common.system.disk import reserve_space, sync_all
+from raftcache.storage import files as storage
 
 from .errors import TryAgain
 
-_DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 _temporary_folders: list[Path] = []
 os.register_at_fork(after_in_child=_temporary_folders.clear)
 
@@ -32,30 +32,45 @@ def format_json(value: Any) -> bytes:
     return msgspec.json.format(msgspec.json.encode(value), indent=2) + b"\n"
 
 
-def replace_file(path: Path, data: bytes, *, private: bool = False) -> None:
+class _NewFiles(storage.OsFiles):
+    """Creates files with the mode and the owner that :func:`replace_file` describes."""
+
+    def __init__(self, *, private: bool, own: bool) -> None:
+        self._mode = storage.FILE_MODE if private else 0o666
+        self._own = own
+
+    def create(self, path: str) -> int:
+        Path(path).unlink(missing_ok=True)
+        handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, self._mode)
+        if not self._own:
+            _give_to_owner(handle, Path(path).parent)
+        return handle
+
+
+def replace_file(path: Path, data: bytes, *, private: bool = False, own: bool = False) -> None:
     """Replace the content of a file durably; after a crash it is either the old or the new one.
 
-    A full disk has no space for a second file, so there the old file is overwritten. With
-    ``private``, only the owner can read the file.
+    A full disk has no space for a second file, and a mounted file can't be replaced, so there the
+    old file is overwritten. With ``private``, only the owner can read the file. Without ``own``,
+    root gives the file to the owner of its folder.
 
     Raises:
         DiskFull: the new content does not fit.
     """
-    beside = path.with_suffix(".tmp")
     try:
-        with beside.open("wb", buffering=0) as file:
-            if private:
-                os.fchmod(file.fileno(), 0o600)
-            _give_to_owner(file.fileno(), path.parent)
-            _write(file.fileno(), data)
-        beside.replace(path)
+        storage.replace_file(_NewFiles(private=private, own=own), str(path.parent), path.name, data)
     except OSError as error:
-        if error.errno not in _DISK_FULL:
+        with suppress(OSError):
+            path.with_name(path.name + storage.TEMPORARY_SUFFIX).unlink()
+        if error.errno not in (*storage.DISK_FULL, errno.EBUSY):
+            error.filename = str(path)  # the user does not know the temporary path
             raise
-        beside.unlink(missing_ok=True)
         _overwrite(path, data)
-    else:
-        sync_folder(path.parent)
+
+
+def make_folder(folder: Path) -> None:
+    """Create a private folder and its parents, durably."""
+    storage.OS_FILES.make_directory(str(folder))
 
 
 def replace_if_changed(path: Path, data: bytes) -> bool:
@@ -79,7 +94,9 @@ def _overwrite(path: Path, data: bytes) -> None:
         handle = os.open(path, os.O_WRONLY)
         try:
             reserve_space(handle, max(1, len(data)))  # before the old content is lost
-            _write(handle, data)
+            storage.OS_FILES.write(handle, data, 0)
+            os.ftruncate(handle, len(data))
+            sync_all(handle)
         finally:
             os.close(handle)
     except OSError as error:
@@ -90,20 +107,8 @@ def _overwrite(path: Path, data: bytes) -> None:
 
 def sync_folder(folder: Path) -> None:
     """Make the names in a folder durable."""
-    with suppress(OSError):  # some file systems don't support it; the new file is in place anyway
-        handle = os.open(folder, os.O_RDONLY)
-        try:
-            sync_all(handle)
-        finally:
-            os.close(handle)
-
-
-def _write(handle: int, data: bytes) -> None:
-    written = 0
-    while written < len(data):
-        written += os.pwrite(handle, data[written:], written)
-    os.ftruncate(handle, len(data))
-    sync_all(handle)
+    with suppress(FileNotFoundError, PermissionError):  # a folder may allow only writes
+        storage.OS_FILES.sync_directory(str(folder))
 
 
 @contextmanager

@@ -33,7 +33,7 @@ from raftcache.protocol.join import is_node_name
 
 from ..display import shell_word
 from ..errors import BadConfiguration, UsageError
-from ..files import format_json, replace_file
+from ..files import format_json, make_folder, replace_file
 
 CLUSTER: Final = "cluster"
 """The name of the key pair that all nodes use as servers."""
@@ -76,7 +76,7 @@ class CredentialFolder:
                 hint=f"{PROGRAM_NAME} credentials list {shell_word(path)}   shows them\n"
                 f"{PROGRAM_NAME} credentials add {shell_word(path)} NAME   adds a credential",
             )
-        path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_folder(path)
         cluster, admin = new_pair(), new_pair()
         pairs = {name: new_pair() for name in nodes}
         for name, pair in pairs.items():

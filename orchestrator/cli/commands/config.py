@@ -10,6 +10,7 @@ from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 
 from ...display import counted, shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster, file_error
+from ...files import replace_file
 from ...hosting.config import FILE_NAME
 from ...hosting.config.characters import encoding_of
 from ...hosting.config.cluster_file import read_spec
@@ -167,10 +168,9 @@ def write_cluster_file(folder: Path, *, force: bool = False, plaintext: bool = F
     path = folder / FILE_NAME
     text = example(plaintext=plaintext)
     try:
-        with path.open("w" if force else "x", encoding="utf-8") as file:
-            file.write(text)
-    except FileExistsError:
-        raise BadConfiguration(f"{path} exists", hint="--force replaces it") from None
+        if not force and (path.exists() or path.is_symlink()):
+            raise BadConfiguration(f"{path} exists", hint="--force replaces it")
+        replace_file(path.resolve(), text.encode(), own=True)
     except OSError as error:
         error.filename = path
         raise file_error(error) from error

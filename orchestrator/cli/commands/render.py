@@ -7,6 +7,7 @@ from pathlib import Path
 import msgspec
 
 from ...errors import BadConfiguration, UsageError
+from ...files import make_folder, replace_file
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.spec import Spec
 from ...hosting.config.syntax import parse_hosts
@@ -137,8 +138,9 @@ def write_files(folder: Path, files: dict[str, str], *, force: bool) -> list[Pat
                     hint="--force replaces it",
                 )
         folder.mkdir(parents=True, exist_ok=True)
+        make_folder(folder)  # only syncs it: other users may have to read these files
         for path, text in paths.items():
-            path.write_text(text, encoding="utf-8")
+            replace_file(path.resolve(), text.encode(), own=True)
     except OSError as error:
         raise BadConfiguration(f"{error.filename or folder}: {error.strerror}") from error
     return list(paths)

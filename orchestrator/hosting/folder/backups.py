@@ -12,6 +12,7 @@ from raftcache.storage.snapshot_file import SnapshotReader
 
 from ...display import shell_word
 from ...errors import CheckFailed, UsageError
+from ...files import make_folder
 
 
 class Backup(NamedTuple):
@@ -59,7 +60,7 @@ class BackupFolder:
     def new_file(self) -> Path:
         """Create the folder if necessary, and return the path for the next snapshot."""
         try:
-            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_folder(self._folder)
         except OSError as error:
             raise UsageError(f"the folder {self._folder} can't be made: {error.strerror}") from None
         now = datetime.now(UTC)

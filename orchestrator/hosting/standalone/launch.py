@@ -17,7 +17,7 @@ from raftcache.storage.identity import IDENTITY_NAME, read_identity
 
 from ...admin.snapshots import save_backup
 from ...errors import BadConfiguration, file_error
-from ...files import format_json
+from ...files import format_json, replace_if_changed
 from ...progress import ProgressNotes
 from ..folder.backups import backups_in, describe_folder
 from ..folder.offline_export import data_of_node, snapshot_stream
@@ -52,7 +52,7 @@ def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn
             settings["node"]["discovery"] |= _restore_settings(
                 options.restore, folder / STATE, run, notes
             )
-        (run / SETTINGS).write_bytes(format_json(settings))
+        replace_if_changed(run / SETTINGS, format_json(settings))
         os.chdir(run)
     except OSError as error:
         error.filename = error.filename or folder

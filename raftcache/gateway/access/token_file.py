@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from raftcache.gateway.settings import SettingsError
+from raftcache.storage.files import OS_FILES, replace_file
 
 from .roles import Role
 
@@ -28,13 +29,12 @@ def create_tokens(path: Path) -> bool:
     """
     if path.exists():
         return False
-    beside = path.with_name(f"{path.name}.{secrets.token_hex(4)}.tmp")
+    text = "".join(f"{name} {secrets.token_hex(TOKEN_BYTES)}\n" for name in _ROLES)
     try:
-        handle = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(handle, "w") as file:
-            file.writelines(f"{name} {secrets.token_hex(TOKEN_BYTES)}\n" for name in _ROLES)
-        beside.replace(path)
+        replace_file(OS_FILES, str(path.parent), path.name, text.encode())
     except OSError as error:
+        if isinstance(error, FileNotFoundError) and path.exists():
+            return False  # Another gateway has created it at the same time.
         raise SettingsError(f"{path}: cannot be created: {error.strerror}") from None
     return True
 

@@ -87,7 +87,7 @@ def test_a_log_that_could_not_be_made_is_made_later(tmp_path: Path) -> None:
 def test_a_file_is_replaced_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     disk, path = Disk(), tmp_path / "file.json"
     replace_file(path, b"the first")
-    monkeypatch.setattr(Path, "open", disk.guard(Path.open))
+    monkeypatch.setattr(files._NewFiles, "create", disk.guard(files._NewFiles.create))
     for content in (b"second", b"", b"the third"):
         disk.is_full = True
         replace_file(path, content)
@@ -101,7 +101,7 @@ def test_a_file_that_would_have_to_grow_on_a_full_disk_stays_as_it_is(
 ) -> None:
     disk, path = Disk(), tmp_path / "file.json"
     replace_file(path, b"the first")
-    monkeypatch.setattr(Path, "open", disk.guard(Path.open))
+    monkeypatch.setattr(files._NewFiles, "create", disk.guard(files._NewFiles.create))
     monkeypatch.setattr(files.os, "posix_fallocate", disk.guard(os.posix_fallocate))
     disk.is_full = True
     with pytest.raises(DiskFull, match="the disk is full"):

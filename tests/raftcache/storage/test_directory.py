@@ -400,3 +400,21 @@ def test_unsupported_directory_fsync_is_tolerated(
     answer = errno.EIO
     with pytest.raises(OSError, match="Input/output error"):
         OS_FILES.sync_directory(str(tmp_path))
+
+
+def test_parents_are_synced_up_to_the_mount_point_unless_they_are_read_only(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    synced = []
+
+    def sync_directory(_files: object, path: str) -> None:
+        synced.append(Path(path))
+        if path == str(tmp_path):
+            raise OSError(errno.EROFS, os.strerror(errno.EROFS))
+
+    monkeypatch.setattr(type(OS_FILES), "sync_directory", sync_directory)
+    monkeypatch.setattr(os.path, "ismount", lambda path: path == tmp_path.parent)
+
+    OS_FILES.make_directory(str(tmp_path / "a" / "b"))
+
+    assert synced == [tmp_path / "a", tmp_path, tmp_path.parent]
