@@ -144,7 +144,7 @@ def lost_entries(follower: str) -> str:
     return _alarm(
         Alarm.LOST_ENTRIES,
         f"{follower} lacks entries that it had confirmed: its directory is outdated, or a copy "
-        "of it is in use elsewhere. Stop the node, delete its directory, and start it again",
+        "of it is in use elsewhere. Stop the node, move its directory away, and start it again",
     )
 
 
@@ -158,7 +158,7 @@ def data_is_gone(lost: Sequence[str], voters: int) -> str:
     return _alarm(
         Alarm.DATA_IS_GONE,
         f"{', '.join(lost)} lost their state, too many of {voters} voters: nobody can tell what "
-        "was committed. Put their directories back and start them or, if that is impossible, "
+        "was committed. If their data was on disk, put their directories back. Otherwise, "
         "create a new cluster from what another node has (docs/operate/troubleshooting.md)",
     )
 
