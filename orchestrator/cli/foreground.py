@@ -120,7 +120,8 @@ class Foreground:
         for number in _SIGNALS:
             signal.signal(number, signal.SIG_IGN)
         with suppress(NoCluster):
-            return report_stop(self._console, stop_cluster(self._paths))
+            stopped = stop_cluster(self._paths, notify=self._console.note)
+            return report_stop(self._console, stopped)
         return EXIT_OK
 
     @contextmanager

@@ -39,7 +39,8 @@ def run_down(call: CommandCall) -> int:
         call.console.note(
             "warning: durability: memory keeps nothing: all data is lost when the nodes stop"
         )
-    return report_stop(call.console, stop_cluster(paths, wipe=call.options.wipe))
+    stopped = stop_cluster(paths, wipe=call.options.wipe, notify=call.console.note)
+    return report_stop(call.console, stopped)
 
 
 def _cluster_without_file(call: CommandCall) -> Paths | None:

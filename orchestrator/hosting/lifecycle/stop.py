@@ -20,9 +20,17 @@ from ..folder.data_folders import delete_all, node_folders
 from ..folder.guard import require_disposable, require_visible
 from ..folder.own_file import require_own_file
 from ..folder.paths import Paths
-from ..folder.state import ClusterState, load, load_existing, locked, save_if_possible
+from ..folder.state import (
+    ClusterState,
+    load,
+    load_existing,
+    load_if_intact,
+    locked,
+    save_if_possible,
+)
+from ..last_copy import LastCopies, OnlyCopy
 from ..processes.ports import is_free, is_used_by_others, owner_of
-from ..processes.process import command_line, processes_of_run, terminate, wait_gone
+from ..processes.process import Extension, command_line, processes_of_run, terminate, wait_gone
 from ..processes.runs import Run, find_runs, run_in
 from ..supervision.supervisor import Supervisor
 
@@ -60,13 +68,16 @@ class StopResult(msgspec.Struct, frozen=True):
     """Names the cluster and the folders that were wiped."""
 
 
-def stop_cluster(paths: Paths, *, wipe: bool = False) -> StopResult:
+def stop_cluster(
+    paths: Paths, *, wipe: bool = False, notify: Callable[[str], None] = lambda _: None
+) -> StopResult:
     """Stop the cluster, check that nothing is left, and with ``wipe`` delete its data.
 
     This also works after supervisord or an earlier `down` was killed.
 
     Raises:
         NoCluster: there is no cluster in this folder.
+        OnlyCopy: the data is only in memory, although it should be on disk.
     """
     run = run_in(paths.run)
     if run is not None and run.deleted and not paths.cluster_json.exists():
@@ -75,7 +86,7 @@ def stop_cluster(paths: Paths, *, wipe: bool = False) -> StopResult:
     load_existing(paths)
     with locked(paths, "down"):
         state = load_existing(paths)
-        return end_run(paths, state, wipe=wipe)
+        return end_run(paths, state, wipe=wipe, notify=notify)
 
 
 def stop_run(run_id: str) -> StopResult:
@@ -87,15 +98,22 @@ def stop_run(run_id: str) -> StopResult:
     run = next((run for run in find_runs() if run.run_id == run_id), None)
     if run is None:
         raise NoCluster(f"no running cluster has the id {run_id!r}", hint=f"{PROGRAM} ps --all")
-    if run.deleted or run.foreign:
+    paths = Paths(run.state, None)
+    if run.foreign or run_in(paths.run) != run or _is_given_up(run, paths):
         return _end_out_of_reach(run)
-    return stop_cluster(Paths(run.state, None))
+    return stop_cluster(paths)
+
+
+def _is_given_up(run: Run, paths: Paths) -> bool:
+    """Return whether the folder of a run was deleted, and not replaced by a copy of it."""
+    state = load_if_intact(paths) if run.deleted and paths.cluster_json.exists() else None
+    return run.deleted and (state is None or state.run_id != run.run_id)
 
 
 def _end_out_of_reach(run: Run) -> StopResult:
     """Stop a run whose folder is not accessible, so that nothing can be locked or saved."""
     started = time.monotonic()
-    nodes, stubborn = _end_processes(run.run_id, run)
+    nodes, stubborn = _end_processes(run.run_id, run, list if run.deleted else _refuse_to_kill)
     return StopResult(
         stopped=nodes - stubborn,
         killed=stubborn,
@@ -105,7 +123,24 @@ def _end_out_of_reach(run: Run) -> StopResult:
     )
 
 
-def end_run(paths: Paths, state: ClusterState, *, wipe: bool) -> StopResult:
+def _refuse_to_kill(nodes: list[Process]) -> list[Process]:
+    if nodes:
+        raise OnlyCopy(
+            "some nodes still run; they may be storing their data, and can't be asked from here",
+            hint="repeat the command, or run `down` where the cluster was started\n"
+            f"kill -9 {' '.join(str(node.pid) for node in nodes)}   gives up what is in memory",
+        )
+    return nodes
+
+
+def end_run(
+    paths: Paths,
+    state: ClusterState,
+    *,
+    wipe: bool,
+    is_memory_needed: bool = True,
+    notify: Callable[[str], None] = lambda _: None,
+) -> StopResult:
     """Stop the cluster as `down` does; the caller holds the lock."""
     started = time.monotonic()
     supervisor = Supervisor(paths)
@@ -118,7 +153,12 @@ def end_run(paths: Paths, state: ClusterState, *, wipe: bool) -> StopResult:
     if wipe:
         require_disposable(paths, run_id=state.run_id)
     deleted = describe_wipe(paths, state) if wipe else ""
-    nodes, stubborn = _end_processes(state.run_id, run, supervisor.shutdown)
+    extend: Extension = list
+    if run is not None and is_memory_needed and not wipe:
+        copies = LastCopies(paths, state, [node.name for node in state.nodes], notify)
+        copies.save()
+        extend = copies.await_saved
+    nodes, stubborn = _end_processes(state.run_id, run, extend, supervisor.shutdown)
     _remove_sockets(paths)
     leftovers = _await_no_leftovers(paths, state)
     if not leftovers.found and paths.state.is_dir():
@@ -139,13 +179,13 @@ def end_run(paths: Paths, state: ClusterState, *, wipe: bool) -> StopResult:
 
 
 def _end_processes(
-    run_id: str, run: Run | None, shutdown: Callable[[], None] = lambda: None
+    run_id: str, run: Run | None, extend: Extension, shutdown: Callable[[], None] = lambda: None
 ) -> tuple[int, int]:
     """End all processes of a run; return the number of nodes, and how many needed SIGKILL."""
     # The gateway first, so that it can finish its requests.
     _end(processes_running(run_id, "raftcache.gateway"))
     nodes = processes_running(run_id, "raftcache.node")
-    stubborn = _end(nodes)
+    stubborn = _end(nodes, extend)
     shutdown()
     if run is not None:
         _end([run.supervisor])
@@ -153,9 +193,9 @@ def _end_processes(
     return len(nodes), stubborn
 
 
-def _end(processes: list[Process]) -> int:
+def _end(processes: list[Process], extend: Extension = list) -> int:
     """Stop processes by SIGTERM; return how many needed SIGKILL."""
-    stubborn = terminate(processes, GRACE_SECONDS)
+    stubborn = extend(terminate(processes, GRACE_SECONDS))
     for process in stubborn:
         send(process, signal.SIGKILL)
     return len(stubborn)

@@ -5,7 +5,7 @@ The processes of a cluster carry the id of the run in their environment (``RAFTC
 
 import os
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from raftcache.common.system.process_details import all_pids, arguments_of, variable_of
 from raftcache.common.system.process_state import Process, identify, is_alive, sample, send
@@ -15,6 +15,9 @@ from ...progress import polling
 RUN_ID_VARIABLE = "RAFTCACHE_RUN_ID"
 JOB_VARIABLE = "RAFTCACHE_JOB"
 """Ids of the `lock` and `run` commands that started a process; empty: it may outlive them."""
+
+Extension = Callable[[list[Process]], list[Process]]
+"""Gives more time to processes that still run after SIGTERM; returns the processes to kill."""
 
 
 def terminate(processes: list[Process], seconds: float) -> list[Process]:
