@@ -10,6 +10,8 @@ import sys
 
 NOT_SUPPORTED = (errno.ENOTSUP, errno.EOPNOTSUPP)
 """These are one number on Linux, and two numbers on macOS."""
+KEEP_ACCESS_TIME: int = getattr(os, "O_NOATIME", 0)
+"""A flag of Linux for ``open``. A new access time would make the next sync of the file slower."""
 
 
 def sync_data(handle: int) -> None:
