@@ -7,6 +7,7 @@ from raftcache.common.text.program import PROGRAM_NAME
 
 from ..display import shell_word
 from ..errors import OrchestratorError, UnusablePath
+from ..hosting.config import STATE_NAME
 from ..hosting.config.spec import PASSWORD_VARIABLE
 from ..hosting.folder.paths import working_folder
 from . import first_process
@@ -31,7 +32,7 @@ def adapt_hint(error: OrchestratorError, *, plaintext: bool) -> None:
         error.hint += (
             "\nto run such a command while the container is stopped:\n"
             f"{_RUN} --user {os.getuid()}:{os.getgid()} --workdir {shell_word(folder)} "
-            f"--env {PASSWORD_VARIABLE} IMAGE COMMAND"
+            f"--env {PASSWORD_VARIABLE} --entrypoint sh IMAGE -c 'COMMAND'"
         )
 
 
@@ -44,10 +45,11 @@ def _volume_cures(path: Path) -> list[str]:
     if os.statvfs(path).f_flag & os.ST_RDONLY:
         return [f"mount a writable volume at {path}: without `:ro` or `readOnly`"]
     found = path.stat()
+    whole = shell_word(next((each for each in path.parents if each.name == STATE_NAME), path))
     as_root = f"{_RUN} --user 0 --entrypoint"
     if found.st_uid == os.getuid():
         return [
-            f"{as_root} chmod IMAGE -R u+rwX,go= {shell_word(path)}   corrects the permissions",
+            f"{as_root} chmod IMAGE -R u+rwX,go= {whole}   corrects the permissions",
             "with SELinux, add `:Z` to --volume",
             _NAMED_VOLUME,
         ]
@@ -55,7 +57,7 @@ def _volume_cures(path: Path) -> list[str]:
     as_owner = f"docker run --user {found.st_uid}:{found.st_gid} ...   runs as the owner of {path}"
     return [
         *([as_owner] if found.st_uid else []),
-        f"{as_root} chown IMAGE -R {user} {shell_word(path)}   gives it to the container's user",
+        f"{as_root} chown IMAGE -R {user} {whole}   gives it to the container's user",
         _NAMED_VOLUME,
         "in Kubernetes, set fsGroup, and keep the same runAsUser",
     ]

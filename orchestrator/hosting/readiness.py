@@ -23,6 +23,7 @@ POLL_SHARE = 0.02
 """The time between two polls, as a share of the time so far. Polls slow down nodes that restore."""
 OTHERS_SECONDS = 2.0
 """How long to wait for the other nodes, which may not have heard of a new leader yet."""
+LATE_SECONDS = 5.0
 LOG_LINES_SHOWN = 10
 
 
@@ -40,6 +41,7 @@ def await_ready(
     seconds: float,
     names: Iterable[str],
     notify: Callable[[str], None] = lambda _: None,
+    on_delay: Callable[[], None] | None = None,
 ) -> ClusterView:
     """Wait until there is a leader and the named nodes have caught up with it.
 
@@ -49,6 +51,7 @@ def await_ready(
     If a node can't start, this still waits for the others, so that the rest of the cluster works.
     A node that restores much data may take as long as it needs: the wait ends after ``seconds`` in
     which no node made progress. ``notify`` receives a line about the progress every two seconds.
+    ``on_delay`` is called once if there is a leader, but nodes are late.
 
     Raises:
         Unfinished: some node was not ready, and made no progress, or too many have lost their data.
@@ -77,6 +80,9 @@ def await_ready(
                     return view
                 time.sleep(POLL_SECONDS)
                 continue
+            if on_delay and view.leader and time.monotonic() > began + LATE_SECONDS:
+                on_delay()
+                on_delay = None
             # First, so that the view in the error is newer than the last failure.
             only_failed = is_settled and set(not_ready) <= set(failed)
             find_unrecoverable(supervisor, not_ready, failed)

@@ -2,7 +2,9 @@
 
 import os
 import re
+from contextlib import suppress
 
+import psutil
 import pytest
 import redis
 
@@ -56,6 +58,14 @@ def ask(docker, *command):
         return client.execute_command(*command)
 
 
+def find_process(docker, ending):
+    for process in docker.container.first_process.children(recursive=True):
+        with suppress(psutil.NoSuchProcess):
+            if any(word.endswith(ending) for word in process.cmdline()):
+                return process
+    return None
+
+
 def stop_and_damage(docker, *nodes):
     for key in "abc":
         ask(docker, "SET", key, f"{VALUE}-{key}")
@@ -86,11 +96,36 @@ def test_damaged_nodes_are_repaired_in_the_container_which_ends_with_its_supervi
     execute(docker, "raftcache add")
     docker.container.await_log("n4 | ")
 
-    for process in docker.container.first_process.children():
-        if any(word.endswith(".supervisord") for word in process.cmdline()):
-            process.kill()
+    find_process(docker, ".supervisord").kill()
     assert docker.container.wait() == 69
     assert "supervisord has ended" in docker.container.logs()
+
+
+def test_a_majority_serves_while_a_node_hangs_at_its_start(docker):
+    run(docker)
+    node = wait_until(lambda: find_process(docker, "n2.json"))
+    node.suspend()
+
+    assert ask(docker, "SET", "a", VALUE)
+
+    node.resume()
+    docker.container.await_log("is up")
+
+
+def test_the_container_stays_while_memory_has_the_only_copy(docker):
+    run(docker).await_log(STARTED)
+    ask(docker, "SET", "a", VALUE)
+    nodes = docker.volume / ".cluster/nodes"
+    nodes.chmod(0o500)
+    for folder in list(nodes.iterdir()):
+        folder.rename(docker.volume / folder.name)
+
+    docker.container.first_process.terminate()
+    wait_until(lambda: docker.container.logs().count(STARTED) == 2)
+
+    nodes.chmod(0o700)
+    restart(docker)
+    assert ask(docker, "GET", "a") == VALUE
 
 
 def test_a_stopped_container_is_repaired_by_another_container(docker):
@@ -105,7 +140,7 @@ def test_a_stopped_container_is_repaired_by_another_container(docker):
 
     docker.type("docker restart cache")
     assert docker.container.wait() == 78
-    command = advice(docker, "raftcache snapshot restore").removeprefix("raftcache")
+    command = advice(docker, "raftcache snapshot restore")
     docker.type(advice(docker, "docker run").replace("COMMAND", command))
 
     restart(docker)
