@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from itertools import pairwise
+from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 if TYPE_CHECKING:
@@ -81,12 +82,26 @@ def python_showing(variables: Mapping[str, str], python: str = sys.executable) -
 
 def variable_of(pid: int, name: str) -> str | None:
     """Return a variable with which a process was started; None if it has none, or that's hidden."""
+    if _lacks_variable(pid, name):
+        return None
     value = (ask_psutil(pid, _environment) or {}).get(name)
     if value is None and hides_environments():
         for option, argument in pairwise(arguments_of(pid)):
             if option == _FREE_OPTION and argument.startswith(f"{name}="):
                 return argument.removeprefix(f"{name}=")
     return value
+
+
+def _lacks_variable(pid: int, name: str) -> bool:
+    """Rule out most processes without psutil, which is slow for a search among all processes."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            if len(os.listdir(f"/proc/{pid}/task")) == 1:  # noqa: PTH208 - faster
+                try:
+                    return os.fsencode(name) not in Path(f"/proc/{pid}/environ").read_bytes()
+                except (ProcessLookupError, PermissionError):  # of the kernel, or of another user
+                    return True
+    return False
 
 
 def _environment(process: "psutil.Process") -> dict[str, str]:

@@ -12,6 +12,7 @@ from orchestrator.admin.links import cuts_around, parse_rules
 from orchestrator.admin.observe.probe import Prober
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.lifecycle import link_control, link_rules, process_control
+from orchestrator.hosting.supervision.supervisor import Supervisor
 from tests.support.effort import scaled
 from tests.support.fault_model import Model, draw_fault
 from tests.support.shell import BOUND_S, cluster_in
@@ -75,6 +76,8 @@ def change_process(cluster, rng, name):
     elif action := rng.choice([cluster.kill, cluster.pause, None]):
         action(name, wait=False)
     else:
+        # supervisord gives up on a node that repeatedly ends in its first second.
+        wait_until(lambda: Supervisor(cluster.paths).children()[name].state == "RUNNING", "a start")
         os.kill(node.pid, signal.SIGKILL)
         wait_until(lambda: cluster.status().node(name).pid not in {None, node.pid}, "a restart")
 
