@@ -104,11 +104,13 @@ class SnapshotOutput:
             self._handle = files.create(self._path)
 
     def abort(self) -> None:
-        """Delete the unfinished snapshot."""
+        """Delete the unfinished snapshot, unless its path now leads to another file."""
+        is_own = self._handle is None or is_same_file(self._files, self._handle, self._path)
         with contextlib.suppress(OSError):
             self._close()
-        with contextlib.suppress(OSError):
-            self._files.remove(self._path)
+        if is_own:
+            with contextlib.suppress(OSError):
+                self._files.remove(self._path)
 
     def _append(self, data: bytes) -> None:
         assert self._handle is not None, "a snapshot that ended is not written to"

@@ -143,7 +143,9 @@ class LogRepair:
         node = self._node
         self._checked_ms = node.now_ms
         lost, failure = check.lost_files, _explain(check.error)
-        if not check.is_detached:
+        if check.is_detached:
+            self._snapshots.on_detached()
+        else:
             has_snapshot = self._snapshot_repair.on_checked(check.snapshot, check.snapshot_file)
             if not has_snapshot and (check.repairs or check.waiting):
                 lost = lost or [f"the snapshot in {self._opened.directory}"]

@@ -59,6 +59,23 @@ def test_a_node_that_lost_its_disk_waits_for_the_others(hosts):
         assert client.get("greeting") == b"hello"
 
 
+def test_a_waiting_node_starts_from_a_folder_that_is_put_back(hosts):
+    first, second = hosts.cluster(2)
+    with hosts.client([first]) as client:
+        client.set("greeting", "hello")
+    first.kill()
+    away = first.data.rename(first.data.with_name("away"))
+    first.start(*first.arguments)
+    first.wait_for("joining")
+
+    shutil.rmtree(first.data)
+    away.rename(first.data)
+
+    first.wait_for("follower", "leader")
+    with hosts.client([second]) as client:
+        assert client.get("greeting") == b"hello"
+
+
 def test_a_node_can_move_but_never_runs_at_two_addresses(hosts):
     """Both copies could vote in the same term, or confirm entries that the other one lacks."""
     nodes = hosts.cluster()

@@ -242,3 +242,16 @@ def test_the_copy_of_an_unfinished_snapshot_is_not_published():
 
     assert not call.reply["ok"]
     assert host.snapshots() == []
+
+
+def test_a_snapshot_that_was_deleted_with_its_directory_does_not_fail_the_repair():
+    cluster, name, _ = with_old_copies(ALONE)
+    host = cluster.hosts[name]
+    fill(cluster, name, 1)
+    cluster.process(name).server.snapshots.snapshots.begin()
+    cluster.run_until(lambda: "snapshot-next.tmp" in host.files())
+
+    swap(host, {})
+
+    assert cluster.ask(name, "snapshot", admin=True)["ok"]
+    assert_survives_power_cut(cluster)
