@@ -9,7 +9,7 @@ The caller holds the lock, and checks after its last question or wait.
 
 import fcntl
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -68,7 +68,8 @@ def require_visible(paths: Paths, run_id: str) -> None:
     """Raise HiddenRun if a node uses its folder, although this run seems to have no process."""
     for _ in polling(ENDING_SECONDS, _POLL_SECONDS):
         # In this order, because the test of a lock would fail a node that is starting.
-        if processes_of_run(run_id) or not (used := _first_in_use(paths.nodes.glob("*"))):
+        locked_folders = filter(is_in_use, paths.nodes.glob("*"))
+        if processes_of_run(run_id) or not (used := next(locked_folders, None)):
             return
     raise HiddenRun(
         f"nothing was done: {used} is in use by a process that can't be identified from here",
@@ -76,14 +77,14 @@ def require_visible(paths: Paths, run_id: str) -> None:
     )
 
 
-def _first_in_use(folders: Iterable[Path]) -> Path | None:
-    for folder in folders:
-        with suppress(OSError), (folder / "lock").open("rb") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-            except BlockingIOError:
-                return folder
-    return None
+def is_in_use(folder: Path) -> bool:
+    """Return whether a node has locked this folder."""
+    with suppress(OSError), (folder / "lock").open("rb") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
 
 
 def has_only_data_of(folder: Path, cluster_id: str) -> bool:

@@ -22,7 +22,7 @@ from ...admin.cluster import ClusterInfo, MembershipChange, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
 from ..config.spec import GATEWAY, PORT_BAND, Spec
-from ..processes.runs import belongs_to, run_in
+from ..processes.runs import belongs_to, run_in, settle_move
 from .own_file import require_own_file
 from .paths import Paths, access_denied
 
@@ -205,12 +205,10 @@ def _read(paths: Paths) -> ClusterState | None:
             f"{paths.cluster_json} has format {state.format}; this version supports {FORMAT}"
         )
     supervisor = state.supervisor
-    if (
-        supervisor is not None
-        and is_alive(supervisor)
-        and not belongs_to(supervisor.pid, paths.run)
-    ):
-        state.run_id, state.supervisor = "", None
+    if supervisor is not None and is_alive(supervisor):
+        settle_move(supervisor.pid, paths.run, paths.supervisor_socket)
+        if not belongs_to(supervisor.pid, paths.run):
+            state.run_id, state.supervisor = "", None
     return state
 
 

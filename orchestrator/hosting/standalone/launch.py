@@ -23,6 +23,7 @@ from ..folder.backups import backups_in, describe_folder
 from ..folder.offline_export import data_of_node, snapshot_stream
 from ..folder.permissions import close_to_others, is_open_to_others
 from ..processes.environment import program_environment
+from ..processes.runs import record_path
 from .options import NodeOptions
 
 RUN = "run"
@@ -53,6 +54,7 @@ def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn
                 options.restore, folder / STATE, run, notes
             )
         replace_if_changed(run / SETTINGS, format_json(settings))
+        record_path(run)
         os.chdir(run)
     except OSError as error:
         error.filename = error.filename or folder

@@ -5,12 +5,12 @@ import pytest
 from orchestrator.hosting import last_copy
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
-from orchestrator.hosting.last_copy import LastCopies, OnlyCopy
+from orchestrator.hosting.last_copy import LastCopies, Loss, OnlyCopy
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
 from raftcache.alarms import log_deleted
 
-SAVING = log_deleted(["identity"], "")
-FAILING = log_deleted(["identity"], "the disk is full")
+SAVING = Loss(log_deleted(["identity"], ""))
+FAILING = Loss(log_deleted(["identity"], "the disk is full"))
 
 
 @pytest.fixture
@@ -19,11 +19,10 @@ def is_killed(paths, monkeypatch):
     spec = Spec(segment_bytes=4096)
     state = new_state(spec, 3, 7400)
     bootstrap_nodes(paths, state, spec)
-    monkeypatch.setattr(LastCopies, "_statuses", lambda *_: {})
 
     def stop(*alarms):
         left = list(alarms)
-        monkeypatch.setattr(LastCopies, "_alarms", lambda *_: left.pop(0))
+        monkeypatch.setattr(LastCopies, "_find_losses", lambda *_: left.pop(0))
         monkeypatch.setattr(last_copy, "wait_gone", lambda processes, _: processes if left else [])
         return bool(LastCopies(paths, state, ["n1"]).await_saved(["its process"]))
 
@@ -41,7 +40,15 @@ def test_a_hung_node_is_killed(is_killed):
 def test_a_node_that_cannot_save_is_killed_only_beside_a_sound_majority(is_killed, paths):
     assert is_killed({"n1": SAVING}, {"n1": FAILING})
     with pytest.raises(OnlyCopy, match="the disk is full"):
-        is_killed({"n1": FAILING, "n2": SAVING})
+        is_killed({"n1": SAVING}, {"n1": FAILING, "n2": SAVING})
     (paths.data("n3") / "wal-00000001.seg").unlink()
     with pytest.raises(OnlyCopy):
-        is_killed({"n1": FAILING})
+        is_killed({"n1": SAVING}, {"n1": FAILING})
+
+
+def test_a_stop_does_not_wait_for_ever_for_a_node_without_progress(is_killed, monkeypatch):
+    monkeypatch.setattr(last_copy, "STUCK_SECONDS", -1)
+
+    assert is_killed(*[{"n1": SAVING}] * 2)
+    with pytest.raises(OnlyCopy):
+        is_killed(*[{"n1": SAVING, "n2": SAVING}] * 2)

@@ -72,3 +72,17 @@ def test_a_running_gateway_needs_none_of_its_installed_files(tmp_path, code):
     finally:
         shell.root = ROOT
         shell.end()
+
+
+def test_programs_start_after_the_state_has_left_the_folder_with_the_code(tmp_path, code):
+    shell = Shell(code, f"{YAML}nodes: 1\n", root=code)
+    try:
+        shell.document("up")
+        state = code / ".cluster"
+        state.symlink_to(state.rename(tmp_path / "disk"))
+
+        shell.document("restart", "n1")
+        shell.document("down")
+        shell.document("up")
+    finally:
+        shell.end()

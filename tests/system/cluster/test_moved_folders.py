@@ -3,10 +3,12 @@
 import os
 import shutil
 import signal
+import subprocess
 
 import psutil
 import pytest
 
+from tests.support.folders_in_use import delete_in_use
 from tests.support.shell import cluster_in
 from tests.support.waiting import wait_until
 
@@ -72,3 +74,56 @@ def test_joining_nodes_start_from_folders_that_are_put_back(shell, nodes, tmp_pa
 
     shell.status("ok")
     assert shell("get", "key")[1].strip() == "before"
+
+
+def test_a_refused_stop_ends_no_process_although_no_node_has_noticed_the_loss(shell, nodes):
+    before = shell.pids()
+    for name in ("n1", "n3"):
+        shutil.rmtree(nodes / name)
+        (nodes / name).touch()
+
+    code, _, err = shell("down")
+
+    for name in ("n1", "n3"):
+        (nodes / name).unlink()
+    assert (code, shell.pids()) == (1, before), err
+    shell.document("restart", "n1,n3")
+
+
+def copy(source, target):
+    subprocess.run(["cp", "-a", f"{source}/.", target], check=True)
+
+
+@pytest.mark.parametrize("is_deleted", [False, True], ids=["renamed", "deleted"])
+def test_the_cluster_continues_in_a_copy_that_replaces_its_folder(
+    shell, nodes, tmp_path, is_deleted
+):
+    state = nodes.parent
+    copy(state, tmp_path / "copy")
+    shell.document("set", "key", tmp_path.name)
+    original = state.rename(tmp_path / "original").resolve()
+    if is_deleted:
+        delete_in_use(original)
+    state.symlink_to(tmp_path / "copy")
+
+    shell.document("restart", "n1")
+
+    shell.status("ok")
+    assert shell.document("down")["stopped"] == 3
+    assert "n2 stopped" in shell("logs", "n2")[1].splitlines()[-1]
+    shell.document("up")
+    assert shell("get", "key")[1].strip() == tmp_path.name
+
+
+def test_a_copy_at_the_former_path_of_a_renamed_cluster_is_only_a_copy(shell, nodes):
+    state = nodes.parent
+    renamed = state.rename(shell.folder / "renamed")
+    shell.document("--state", "renamed", "status")
+    copy(renamed, state)
+
+    _, _, err = shell("restart", "n1")
+
+    shutil.rmtree(state)
+    renamed.rename(state)
+    assert "the cluster is not running" in err
+    shell.status("ok")

@@ -12,7 +12,6 @@ from orchestrator.admin.links import cuts_around, parse_rules
 from orchestrator.admin.observe.probe import Prober
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.lifecycle import link_control, link_rules, process_control
-from orchestrator.hosting.supervision.supervisor import Supervisor
 from tests.support.effort import scaled
 from tests.support.fault_model import Model, draw_fault
 from tests.support.shell import BOUND_S, cluster_in
@@ -67,7 +66,7 @@ def other_terminal(shell, *words):
     assert "interrupted: " in err
 
 
-def change_process(cluster, rng, name):
+def change_process(shell, cluster, rng, name):
     node = cluster.status().node(name)
     if not node.has_process:
         process_control.start(cluster.paths, [name], wait=False)
@@ -77,13 +76,15 @@ def change_process(cluster, rng, name):
         action(name, wait=False)
     else:
         # supervisord gives up on a node that repeatedly ends in its first second.
-        wait_until(lambda: Supervisor(cluster.paths).children()[name].state == "RUNNING", "a start")
+        shell.settled(name)
         os.kill(node.pid, signal.SIGKILL)
         wait_until(lambda: cluster.status().node(name).pid not in {None, node.pid}, "a restart")
 
 
 @pytest.mark.parametrize("seed", range(min(scaled(2), 20)))
-def test_nodes_report_the_rules_of_the_model_after_any_faults_restarts_and_undos(cluster, seed):
+def test_nodes_report_the_rules_of_the_model_after_any_faults_restarts_and_undos(
+    shell, cluster, seed
+):
     rng, paths = random.Random(seed), cluster.paths
     model, timed = Model(NAMES), []
     for _ in range(30):
@@ -110,7 +111,7 @@ def test_nodes_report_the_rules_of_the_model_after_any_faults_restarts_and_undos
             link_control.heal(paths, names, wait=False)
             model.heal(names)
         elif action == "process":
-            change_process(cluster, rng, rng.choice(NAMES))
+            change_process(shell, cluster, rng, rng.choice(NAMES))
 
         model.assert_matches(reported_rules(cluster))
 

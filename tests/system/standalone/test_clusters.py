@@ -7,6 +7,7 @@ import sys
 import pytest
 
 from orchestrator.admin.remote.access import RemoteAccess
+from raftcache.common.system.unix_sockets import accepts_connections
 from tests.support.paths import ROOT
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until
@@ -74,6 +75,17 @@ def test_a_waiting_node_starts_from_a_folder_that_is_put_back(hosts):
     first.wait_for("follower", "leader")
     with hosts.client([second]) as client:
         assert client.get("greeting") == b"hello"
+
+
+def test_the_socket_for_probes_follows_a_folder_to_another_disk(hosts):
+    [host] = hosts.cluster(1)
+    moved = host.data.with_name("moved")
+    subprocess.run(["cp", "-a", host.data, moved], check=True)
+
+    shutil.rmtree(host.data)
+    host.data.symlink_to(moved)
+
+    wait_until(lambda: accepts_connections(moved / "run/admin.sock"), "the node listens there")
 
 
 def test_a_node_can_move_but_never_runs_at_two_addresses(hosts):
