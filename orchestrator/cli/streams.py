@@ -64,6 +64,7 @@ def open_output(name: str, console: Console, *, force: bool) -> Iterator[IO[byte
             refuse_target(path, force=force)
             with open_private(path.resolve()) as file:
                 yield file
+                refuse_target(path, force=force)
     except BrokenPipeError:
         raise
     except OSError as error:

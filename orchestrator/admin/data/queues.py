@@ -35,14 +35,20 @@ class QueueAdmin:
         """Return the IDs of the first failed jobs."""
         return self._read(self._store.failed(limit, self._client.seconds))
 
+    def last_id(self) -> int:
+        """Return the highest ID of the existing jobs; 0 if there are none."""
+        return self._read(self._store.last_id())
+
     def describe(self, ids: list[int]) -> Iterator[FailedRecord]:
         """Yield the given failed jobs, except jobs that no longer exist."""
         for start in range(0, len(ids), JOBS_AT_ONCE):
             part = ids[start : start + JOBS_AT_ONCE]
             yield from self._read(self._store.describe(part, self._client.seconds))
 
-    def change(self, action: str, ids: list[int]) -> Iterator[int]:
+    def change(self, action: str, ids: list[int], below: int | None = None) -> Iterator[int]:
         """Retry or discard these failed jobs (none: all of them), or clear the queue.
+
+        With ``below``, clearing deletes only the jobs with lower IDs.
 
         Yields:
             how many jobs a step has changed.
@@ -51,7 +57,7 @@ class QueueAdmin:
         seconds = self._client.seconds
         with self._client.session() as session:
             if action == "clear":
-                yield self._run(session, store.clear(seconds))
+                yield self._run(session, store.clear(seconds, below))
                 return
             ids = ids or self._run(session, store.failed(sys.maxsize, seconds))
             for start in range(0, len(ids), JOBS_AT_ONCE):

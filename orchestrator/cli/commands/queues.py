@@ -263,13 +263,14 @@ def _is_interactive() -> bool:
 
 
 def _change_after_question(admin: QueueAdmin, action: str) -> Iterator[int]:
-    """Delete all jobs, or all failed ones, if the user agrees."""
+    """Delete all jobs, or all failed ones, if the user agrees. Later jobs are kept."""
     if action == "clear":
+        last_id = admin.last_id()
         jobs = admin.stats()
         states = f"{jobs.waiting:,} waiting, {jobs.claimed:,} claimed, {jobs.failed:,} failed"
         _require_consent(f"Delete all jobs ({states})?", action)
-        yield from admin.change(action, [])
-    elif ids := admin.failed_ids():  # Jobs that fail while the question is open are kept.
+        yield from admin.change(action, [], below=last_id + 1)
+    elif ids := admin.failed_ids():
         _require_consent(f"Discard {counted(len(ids), 'failed job')}?", action)
         yield from admin.change(action, ids)
 

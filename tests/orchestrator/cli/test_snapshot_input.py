@@ -1,10 +1,11 @@
-"""`snapshot restore` and `snapshot inspect` read standard input and pipes."""
+"""Commands read snapshots from standard input and pipes, and overwrite no file unasked."""
 
 import os
 import sys
 
 import pytest
 
+from orchestrator.admin.data.exporter import Exporter
 from tests.support.shell import SMALL_LOG, cluster_in
 
 pytestmark = pytest.mark.processes
@@ -60,3 +61,23 @@ def test_the_advice_names_no_temporary_file(shell, send):
     send()
 
     assert "restore - --wipe" in shell.document("snapshot", "restore", "-", code=78)["hint"]
+
+
+def test_an_export_keeps_a_file_that_was_created_meanwhile(shell, monkeypatch):
+    file = shell.folder / "keys.jsonl"
+
+    def pages(_):
+        file.write_text("of another program")
+        return []
+
+    monkeypatch.setattr(Exporter, "pages", pages)
+
+    assert (shell("export", file.name)[0], file.read_text()) == (64, "of another program")
+
+
+def test_an_import_refuses_a_truncated_snapshot(shell):
+    (shell.folder / "cut").write_bytes((shell.folder / "saved").read_bytes()[:-1])
+
+    code, _, err = shell("import", "cut")
+
+    assert (code, "nothing was imported" in err) == (64, True)

@@ -251,6 +251,19 @@ def test_deleting_all_jobs_needs_an_answer_on_a_terminal(
     queue.clear()
 
 
+@pytest.mark.parametrize("count", [0, 1, 1_001])
+def test_jobs_that_arrive_during_the_question_are_kept(running, client, monkeypatch, count):
+    queue = client.queue("growing")
+    queue.put("creates the queue")
+    queue.clear()
+    queue.put_many(["old"] * count)
+    monkeypatch.setattr(queue_command, "_is_interactive", lambda: True)
+    monkeypatch.setattr(queue_command, "agrees", lambda _: queue.put_many(["new"] * 2))
+
+    assert f"deleted {count:,} job" in running("queue", "growing", "clear")[1]
+    assert queue.clear() == 2
+
+
 @pytest.mark.parametrize(
     ("namespace", "name"), [("", "-v"), ("", "long" * 25), ("-shop's:", "new mail")]
 )
