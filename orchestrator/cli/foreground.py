@@ -4,6 +4,7 @@ A container ends with this command, and repairs need a running container. So the
 broken nodes and deliberate stops, but not a crash of supervisord, which a restart repairs.
 """
 
+import os
 import signal
 import threading
 import time
@@ -11,13 +12,16 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import NoReturn
 
+import msgspec
+
 from raftcache.common.system.process_state import Process, is_alive
+from raftcache.common.system.working_folders import folder_of
 from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 
 from ..errors import EXIT_OK, NoCluster, OrchestratorError, TryAgain
 from ..hosting.folder.logs import POLL_SECONDS, LogFollower, logging_programs
 from ..hosting.folder.paths import Paths
-from ..hosting.folder.state import load, locked
+from ..hosting.folder.state import ClusterState, load, locked
 from ..hosting.lifecycle.start import StartResult
 from ..hosting.lifecycle.stop import stop_cluster
 from . import first_process
@@ -36,6 +40,7 @@ class Foreground:
         self._paths = paths
         self._is_container = plaintext or first_process.container_ends_with_command
         self._logs = LogFollower(paths)
+        self._supervisor: Process | None = None
 
     def run(self, start: Callable[..., StartResult], report: Callable[[StartResult], None]) -> int:
         """Return the exit code. ``start`` is ``start_cluster`` with the user's arguments.
@@ -78,47 +83,73 @@ class Foreground:
 
     def _stay(self) -> NoReturn:
         note = self._console.note
+        self._find_supervisor()
         self._console.say_now("")  # Flushes the report.
         if self._is_container:
             note(f"docker exec -it CONTAINER {PROGRAM_NAME} COMMAND   runs a command inside")
         note("showing logs; Ctrl-C takes the cluster down")
         while True:
-            supervisor = self._supervisor()
-            if supervisor is None:
-                note(f"the cluster was taken down;\n  {PROGRAM} up   starts it again")
-            while supervisor is None:
-                self._print_logs(_DOWN_POLL_SECONDS)
-                supervisor = self._supervisor()
-            while is_alive(supervisor):
+            while self._supervisor and is_alive(self._supervisor):
+                self._follow_folder()
                 self._print_logs(POLL_SECONDS)
-            self._print_logs(POLL_SECONDS)
             self._require_deliberate_stop()
+            if not self._find_supervisor():
+                note(f"the cluster was taken down;\n  {PROGRAM} up   starts it again")
+                while not self._find_supervisor():
+                    self._print_logs(_DOWN_POLL_SECONDS)
 
-    def _supervisor(self) -> Process | None:
-        """Return the supervisord that should be running. A deliberate stop removes its record."""
+    def _find_supervisor(self) -> bool:
+        """Return whether a supervisord should be running. A deliberate stop removes its record."""
+        self._supervisor = None
         with suppress(OrchestratorError, OSError):  # A wipe may be deleting the files.
             if state := load(self._paths):
-                return state.supervisor
-        return None
+                self._supervisor = state.supervisor
+        return self._supervisor is not None
+
+    def _follow_folder(self) -> None:
+        """Use the new name of a state folder that was renamed."""
+        supervisor = self._supervisor
+        run = folder_of(supervisor.pid) if supervisor and is_alive(supervisor) else None
+        if run and not (run.deleted or run.foreign or self._paths.state.exists()):
+            self._paths = Paths(run.path.parent, None)
+            self._logs = LogFollower(self._paths)
 
     def _require_deliberate_stop(self) -> None:
-        """Raise NoCluster if supervisord has crashed, and no command is busy with the cluster."""
-        paths = self._paths
-        if not paths.state.is_dir():
-            raise NoCluster(f"supervisord has ended, and {paths.state} is gone")
-        with suppress(TryAgain), locked(paths, "up", seconds=0):
-            state = load(paths)
-            if state and state.supervisor and not is_alive(state.supervisor):
+        """Wait until no command is busy with the cluster; raise NoCluster after a crash."""
+        while True:
+            self._print_logs(POLL_SECONDS)
+            with suppress(TryAgain):
+                if not self._has_crashed():
+                    return
                 again = "docker restart CONTAINER" if self._is_container else f"{PROGRAM} up"
                 raise NoCluster(
                     "supervisord has ended unexpectedly, and the nodes end with it",
                     hint=f"{again}   starts the cluster again",
                 )
 
+    def _has_crashed(self) -> bool:
+        """Judge by what `down` leaves: a state without supervisord, or nothing after a wipe."""
+        paths = self._paths
+        if not paths.lock.exists():  # In a deleted folder, `down` leaves no trace.
+            return not self._has_exited_normally()
+        with locked(paths, "up", seconds=0):
+            try:
+                state = msgspec.json.decode(paths.cluster_json.read_bytes(), type=ClusterState)
+            except (OSError, msgspec.DecodeError):
+                return paths.conf.exists()
+            return state.supervisor is not None and not is_alive(state.supervisor)
+
+    def _has_exited_normally(self) -> bool:
+        """Return False also if that is unknown, because another command had started supervisord."""
+        with suppress(ChildProcessError):
+            return self._supervisor is not None and os.waitpid(self._supervisor.pid, 0)[1] == 0
+        return False
+
     def _stop(self) -> int:
         """Stop the cluster, if there is one. A second Ctrl-C does not interrupt that."""
         for number in _SIGNALS:
             signal.signal(number, signal.SIG_IGN)
+        self._follow_folder()
         with suppress(NoCluster):
             stopped = stop_cluster(self._paths, notify=self._console.note)
             return report_stop(self._console, stopped)
