@@ -84,8 +84,6 @@ def _find_state_file(folder: str | Path | None) -> Path:
     for parent in (start, *start.parents):
         if _may_be_file(parent / _STATE):
             return parent / _STATE
-        if _may_be_file(parent / "cluster.yaml"):  # A cluster further up is another cluster.
-            raise NoLocalCluster(f"the cluster of {parent} is not running: {_ADVICE}")
     raise NoLocalCluster(
         f"{ENDPOINTS_VARIABLE} is not set, and neither {start} nor a folder above it has a cluster"
         f" (.cluster/): {_ADVICE}"

@@ -8,6 +8,7 @@ from raftcache.common.process.environment import read_variable
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...hosting.config import FILE_NAME, STATE_NAME
+from ...hosting.folder.own_file import OtherCluster
 from ...hosting.folder.paths import FILE_VARIABLE, Paths, working_folder
 from ...hosting.lifecycle.stop import StopResult, stop_cluster, stop_run
 from ...hosting.lifecycle.volatile_data import stop_loses_data
@@ -35,7 +36,15 @@ def run_down(call: CommandCall) -> int:
             raise UsageError("--run only ends a cluster; --wipe deletes the cluster of this folder")
         return report_stop(call.console, stop_run(call.options.run))
     paths = _cluster_without_file(call) or call.paths
-    if stop_loses_data(paths):
+    try:
+        loses_data = stop_loses_data(paths)
+    except OtherCluster as error:
+        if call.options.wipe or not error.may_be_edited:
+            raise
+        call.console.note(f"this is the cluster of {paths.state}, which no file describes")
+        paths = Paths(paths.state, None)
+        loses_data = stop_loses_data(paths)
+    if loses_data:
         call.console.note(
             "warning: durability: memory keeps nothing: all data is lost when the nodes stop"
         )

@@ -1,19 +1,23 @@
-"""Moves and deletes the data of stopped nodes, also if a folder is a volume of its own."""
+"""Inspects, moves and deletes the data of nodes, also if a folder is a volume of its own."""
 
 import errno
+import fcntl
+import os
 import re
 import shutil
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 from raftcache.common.system.disk import sync_all
-from raftcache.errors import StorageError
+from raftcache.errors import RaftCacheError, StorageError
 from raftcache.storage.files import OS_FILES
-from raftcache.storage.identity import IDENTITY_NAME, read_identity
+from raftcache.storage.identity import IDENTITY_NAME, decode_identity, read_identity
+from raftcache.storage.wal_format import SECTOR_BYTES, decode_segment_header, segment_number
 
 from ...display import shell_word
 from ...errors import BadConfiguration
 from ...files import sync_folder
+from ..config import STATE_NAME
 from .paths import access_denied
 
 _NODE_FOLDER = re.compile(r"n\d+|all\.recovering|[\w-]+\.(removed|damaged)-\d{8}T.*")
@@ -69,17 +73,24 @@ def _copy(file: Path, target: Path) -> Path:
 def delete_all(nodes: Path) -> None:
     """Delete the data of all nodes. Volumes and links are emptied, and keep their paths."""
     discarded = nodes.with_name("discarded")
-    if discarded.is_symlink():
-        discarded.unlink()
-    shutil.rmtree(discarded, ignore_errors=True)
-    has_links = any(path.is_symlink() for path in (nodes, *node_folders(nodes)))
-    place = discarded if not has_links and nodes.is_dir() and _rename(nodes, discarded) else nodes
+    if discarded.is_dir() and not discarded.is_symlink():  # An earlier call was interrupted.
+        _delete_node_folders(discarded)
+    folders = node_folders(nodes)
+    has_links = any(path.is_symlink() for path in (nodes, *folders))
+    can_move = nodes.is_dir() and not has_links and folders == _entries(nodes)
+    if can_move and not os.path.lexists(discarded) and _rename(nodes, discarded):
+        _delete_node_folders(discarded)
+        if discarded.exists():
+            discarded.rename(nodes)
+    else:
+        _delete_node_folders(nodes)
+
+
+def _delete_node_folders(place: Path) -> None:
     for folder in node_folders(place):
         delete_folder(folder)
-    with suppress(OSError):  # It is a link or a volume, or it has one.
+    with suppress(OSError):  # It is a link or a volume, or it has other content.
         place.rmdir()
-    if place != nodes and place.exists():
-        place.rename(nodes)
 
 
 def delete_folder(folder: Path) -> None:
@@ -90,13 +101,18 @@ def delete_folder(folder: Path) -> None:
 
 
 def node_folders(nodes: Path) -> list[Path]:
-    """Return the present and the kept folders of nodes. A linked folder may have other uses."""
-    return [path for path in _entries(nodes) if not nodes.is_symlink() or _is_node_folder(path)]
+    """Return the present and the kept folders of nodes.
+
+    A linked folder, or a folder that ``--state`` has named, may have other uses.
+    """
+    is_dedicated = nodes.parent.name == STATE_NAME and not nodes.is_symlink()
+    return [path for path in _entries(nodes) if is_dedicated or _is_node_folder(path)]
 
 
 def _is_node_folder(path: Path) -> bool:
     with suppress(OSError, StorageError):
-        if (identity := read_identity(OS_FILES, str(path))) and identity.node_id == path.name:
+        identity = read_identity(OS_FILES, str(path))
+        if identity.node_id == path.name if identity else any(path.glob("wal-*.seg")):
             return True
     return _NODE_FOLDER.fullmatch(path.name) is not None
 
@@ -150,6 +166,31 @@ def lacks_identity(folder: Path) -> bool:
     except OSError as error:
         return error.errno == errno.ENOENT
     return False
+
+
+def is_in_use(folder: Path) -> bool:
+    """Return whether a node has locked this folder."""
+    with suppress(OSError), (folder / "lock").open("rb") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
+
+
+def cluster_id_in(file: Path) -> str | None:
+    """Return the cluster id in an identity, a segment or a snapshot; None if it can't be read."""
+    from raftcache.storage.snapshot_file import SnapshotReader  # noqa: PLC0415 - slow to import
+
+    with suppress(RaftCacheError, OSError):
+        if file.name == IDENTITY_NAME:
+            return decode_identity(file.read_bytes(), str(file)).cluster_id
+        if segment_number(file.name):
+            with file.open("rb") as segment:
+                return decode_segment_header(segment.read(SECTOR_BYTES), str(file)).cluster_id
+        with closing(SnapshotReader(OS_FILES, str(file), cluster_id=None)) as reader:
+            return reader.cluster_id
+    return None
 
 
 def data_files(folder: Path) -> list[Path]:

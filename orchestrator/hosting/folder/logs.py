@@ -9,6 +9,7 @@ from pathlib import Path
 
 from raftcache.common.formats.incidents import CrashParser, Incident, stamp_of
 from raftcache.common.process.log_tail import WHOLE_FILE, LogTail, rotated_files
+from raftcache.common.text.program import PROGRAM
 
 from .paths import Paths
 
@@ -32,7 +33,7 @@ def last_lines(path: Path, count: int) -> list[str]:
                 data = file.read(step) + data
     except OSError:
         return []
-    return data.decode("utf-8", "replace").splitlines()[-count:]
+    return PROGRAM.restate(data.decode("utf-8", "replace")).splitlines()[-count:]
 
 
 def last_lines_with_crashes(paths: Paths, names: list[str], count: int) -> dict[str, list[str]]:
@@ -83,7 +84,7 @@ class LogFollower:
         for name in set(names) - set(self._tails):
             self._tails[name] = LogTail(self._paths.log(name), WHOLE_FILE)
         crashes = [(crash.process, crash.line) for crash in self._crashes.new_incidents(names)]
-        logs = {name: self._tails[name].new_lines() for name in names}
+        logs = {name: list(map(PROGRAM.restate, self._tails[name].new_lines())) for name in names}
         return [*crashes, *in_order_of_time(logs)]
 
 

@@ -5,11 +5,8 @@ deleted, so it is recognised by its path. Any other file must have the cluster's
 """
 
 import os
-from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
-
-import msgspec
 
 from raftcache.common.text.program import PROGRAM_NAME
 
@@ -23,6 +20,9 @@ from .paths import Paths, describe_non_file
 class OtherCluster(BadConfiguration):
     """The state folder has another cluster than the file describes."""
 
+    may_be_edited = False
+    """Whether it may yet be the cluster's own file, with another name and other ports."""
+
 
 class KnownCluster(Protocol):
     """The fields of cluster.json that tie a cluster to its file."""
@@ -30,11 +30,15 @@ class KnownCluster(Protocol):
     cluster: str
     host: str
     base_port: int
+    base_port_auto: bool
     file: str
+    folder: str
 
 
 def record_file(paths: Paths, state: KnownCluster) -> None:
-    """Make the file of this command the cluster's own file, unless it still has one."""
+    """Record the file and the state folder of this command, unless the recorded ones exist."""
+    if not (state.folder and os.path.lexists(Paths(Path(state.folder), None).cluster_json)):
+        state.folder = str(paths.state)
     if not Path(os.path.normpath(paths.state / state.file)).is_file() and paths.file is not None:
         state.file = os.path.relpath(paths.file, paths.state)
 
@@ -49,34 +53,54 @@ def require_own_file(paths: Paths, state: KnownCluster | None) -> None:
     if file is None or paths.is_named_by_state:
         return
     if state is None:
-        is_own = file.name == FILE_NAME or not _has_default_file(paths)
+        is_own = _is_likeliest(paths, file)
     elif state.file:
-        is_own = state.file == os.path.relpath(file, paths.state) or _describes(file, state)
+        is_own = _is_recorded(paths, file, state) or _describes(file, state)
     else:
-        is_own = _describes(file, state) or _may_be_edited(paths, file, state)
+        is_own = _looks_edited(paths, file, state) or _describes(file, state)
     if not is_own:
         raise _other_cluster(paths, file, state)
 
 
-def _has_default_file(paths: Paths) -> bool:
-    return paths.state.name == STATE_NAME and paths.state.with_name(FILE_NAME).is_file()
+def _is_recorded(paths: Paths, file: Path, state: KnownCluster) -> bool:
+    recorded = Path(os.path.normpath(paths.state / state.file))
+    return (recorded.parent.resolve(), recorded.name) == (file.parent.resolve(), file.name)
 
 
-def _may_be_edited(paths: Paths, file: Path, state: KnownCluster) -> bool:
-    """Judge a file if cluster.json names none, because it is older or was rebuilt."""
-    if any(_describes(other, state) for other in file.parent.glob("*.y*ml")):
-        return False
-    return file.name == FILE_NAME or (_spec_in(file) is None and not _has_default_file(paths))
+def _is_likeliest(paths: Paths, file: Path) -> bool:
+    """Return False if the state folder is the default folder of another file, cluster.yaml."""
+    is_default = paths.state.name == STATE_NAME and paths.state.with_name(FILE_NAME).is_file()
+    return file.name == FILE_NAME or not is_default
+
+
+def _may_be_edited(file: Path, state: KnownCluster) -> bool:
+    """Return whether neither cluster.json (older, or rebuilt) nor a file shows another owner."""
+    return not state.file and not any(_describes(other, state) for other in _files_beside(file))
+
+
+def _files_beside(file: Path) -> set[Path]:
+    return set(file.parent.glob("*.y*ml")) - {file}
+
+
+def _looks_edited(paths: Paths, file: Path, state: KnownCluster) -> bool:
+    spec = None if file.name == FILE_NAME else _spec_in(file)
+    is_similar = (
+        spec is None or state.cluster in {"", spec.cluster} or spec.base_port == state.base_port
+    )
+    return is_similar and _is_likeliest(paths, file) and _may_be_edited(file, state)
 
 
 def _describes(file: Path, state: KnownCluster) -> bool:
     spec = _spec_in(file)
-    return (
-        spec is not None
-        and state.cluster in {"", spec.cluster}
-        and spec.host == state.host
-        and spec.base_port in {None, state.base_port}
-    )
+    if spec is None or state.cluster not in {"", spec.cluster} or spec.host != state.host:
+        return False
+    if spec.base_port is not None:
+        return spec.base_port == state.base_port
+    if state.file or not state.cluster:
+        return state.base_port_auto
+    # A rebuilt state does not know whether its ports were chosen automatically.
+    others = filter(None, map(_spec_in, _files_beside(file)))
+    return state.base_port_auto or all(other.base_port != state.base_port for other in others)
 
 
 def _spec_in(file: Path) -> Spec | None:
@@ -98,19 +122,25 @@ def _other_cluster(paths: Paths, file: Path, state: KnownCluster | None) -> Othe
     spec = _spec_in(file)
     wanted = "is not valid" if spec is None else f"describes another cluster, '{spec.cluster}'"
     own = shell_word(from_here(_state_folder_for(file)))
-    return OtherCluster(
+    recorded = paths.recorded_file()
+    its_file = (
+        f" --file {shell_word(from_here(recorded))}" if recorded and recorded.is_file() else ""
+    )
+    error = OtherCluster(
         f"nothing was done: {folder} {found}, and {named} {wanted}",
         hint=f"{PROGRAM_NAME} --file {shell_word(named)} --state {own} ...   "
         "for that file's cluster\n"
-        f"{PROGRAM_NAME} --state {shell_word(folder)} ...   for the cluster in {folder}",
+        f"{PROGRAM_NAME}{its_file} --state {shell_word(folder)} ...   for the cluster in {folder}",
     )
+    error.may_be_edited = state is not None and _may_be_edited(file, state)
+    return error
 
 
 def _state_folder_for(file: Path) -> Path:
     """Return the state folder beside a file that has its cluster, or else a name for one."""
     for stored in file.parent.glob("*/cluster.json"):
-        with suppress(OSError, msgspec.DecodeError):
-            fields = msgspec.json.decode(stored.read_bytes(), type=dict)
-            if fields.get("file") == os.path.relpath(file, stored.parent):
-                return stored.parent
-    return file.with_name(f"{STATE_NAME}-{file.stem}")
+        if Paths(stored.parent, None).recorded_file() == file:
+            return stored.parent
+    default = file.with_name(STATE_NAME)
+    is_default = file.name == FILE_NAME and not default.exists()
+    return default if is_default else file.with_name(f"{STATE_NAME}-{file.stem}")

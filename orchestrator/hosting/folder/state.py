@@ -48,10 +48,13 @@ class ClusterState(ClusterInfo, kw_only=True):
     host: str
     file: str = ""
     """The cluster's own cluster.yaml, relative to the state folder; empty if it is unknown."""
+    folder: str = ""
+    """The path of the state folder. In a copy, it is the path of the original."""
     bootstrapped: bool = False
     """Whether all node directories were created; a directory that is lost later stays lost."""
     restoring: str = ""
     """Path of the snapshot while node directories are created from it; empty afterwards."""
+    restoring_keeps_ttl: bool = False
     run_id: str = ""
     """In the environment of every process of the run; empty once `down` has found none left."""
     supervisor: Process | None = None

@@ -14,12 +14,13 @@ from raftcache.settings import LIVE_SETTINGS, shared_values
 
 from ...admin.observe.view import ClusterView
 from ...errors import BadConfiguration
-from ..config import FILE_NAME
 from ..config.cluster_file import read_spec
 from ..config.spec import GATEWAY, Spec
 from ..config.table import settings_as_text
+from ..folder.own_file import require_own_file
 from ..folder.paths import Paths
 from ..folder.restart_advice import (
+    empty_cluster,
     full_restart,
     keeping_keys,
     rebuild_from_snapshot,
@@ -112,7 +113,7 @@ def compare(
     elif needs_restart:
         command = restart_of_nodes(state)
     if problem:
-        command = f"correct {FILE_NAME}, then {command}"
+        command = f"correct {paths.file_name}, then {command}"
     outdated = [difference for difference in found if difference.build or difference.settings]
     return Comparison(
         build,
@@ -159,11 +160,11 @@ def applied_settings(before: SettingsByProcess, after: SettingsByProcess) -> lis
 def _new_cluster_hint(state: ClusterState) -> str:
     is_running = state.supervisor is not None and is_alive(state.supervisor)
     if state.durability != MEMORY:
-        commands = rebuild_from_snapshot(is_in_memory=False)
+        commands = rebuild_from_snapshot(state, is_in_memory=False)
     elif is_running:
-        commands = keeping_keys(f"{PROGRAM} up --wipe")
+        commands = keeping_keys(empty_cluster(state))
     else:
-        return f"or make a new cluster:  {PROGRAM} up --wipe"
+        return f"or make a new cluster:  {empty_cluster(state)}"
     return f"or make a new cluster with the same data:  {commands}"
 
 
@@ -194,13 +195,14 @@ def require_changeable(paths: Paths, state: ClusterState, spec: Spec) -> None:
     Raises:
         BadConfiguration: one of them can't change while it runs, or not at all.
     """
-    require_same_identity(state, spec)
+    require_same_identity(paths, state, spec)
     require_same_durability(state, spec, alive=True)
     require_same_authentication(state, spec)
     if (policy := Supervisor(paths).restart_policy()) not in {None, spec.restart}:
         raise BadConfiguration(
             f"restart: {spec.restart} can't replace {policy} while the cluster runs",
-            hint=f"write restart: {policy}   in {FILE_NAME}\nor apply it:  {full_restart(state)}",
+            hint=f"write restart: {policy}   in {paths.file_name}\n"
+            f"or apply it:  {full_restart(state)}",
         )
 
 
@@ -218,16 +220,18 @@ def require_same_authentication(state: ClusterState, spec: Spec) -> None:
         )
 
 
-def require_same_identity(state: ClusterState, spec: Spec) -> None:
+def require_same_identity(paths: Paths, state: ClusterState, spec: Spec) -> None:
     """Check the settings that an existing cluster can't change.
 
     Raises:
         BadConfiguration: its name or its addresses differ.
     """
+    require_own_file(Paths(paths.state, paths.file), state)  # also if only --state was given
     if state.cluster and spec.cluster != state.cluster:  # "" after cluster.json was rebuilt
         raise BadConfiguration(
             f"the cluster here is called '{state.cluster}', not '{spec.cluster}'",
-            hint=f"write cluster: {state.cluster}   in {FILE_NAME}\n" + _new_cluster_hint(state),
+            hint=f"write cluster: {state.cluster}   in {paths.file_name}\n"
+            + _new_cluster_hint(state),
         )
     moved = spec.base_port is not None and spec.base_port != state.base_port
     if moved or spec.host != state.host:
@@ -235,7 +239,7 @@ def require_same_identity(state: ClusterState, spec: Spec) -> None:
         raise BadConfiguration(
             f"the cluster here uses {state.host} and base_port {state.base_port}; the addresses of "
             "its nodes can't be changed",
-            hint=f"write {setting}   in {FILE_NAME}\n" + _new_cluster_hint(state),
+            hint=f"write {setting}   in {paths.file_name}\n" + _new_cluster_hint(state),
         )
 
 

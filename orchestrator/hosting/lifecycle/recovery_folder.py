@@ -20,6 +20,7 @@ from ...display import from_here
 from ...errors import BadConfiguration
 from ...files import format_json, replace_file, sync_folder
 from ..folder.data_folders import (
+    cluster_id_in,
     data_files,
     files_below,
     move_data,
@@ -27,9 +28,9 @@ from ..folder.data_folders import (
     stored_files,
     unfinished_copy,
 )
-from ..folder.guard import cluster_id_in, require_disposable
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, load_existing, save
+from ..guard import require_disposable
 from ..membership.plan import archive_name
 from ..processes.runs import run_in
 

@@ -16,8 +16,9 @@ from raftcache.common.text.program import PROGRAM
 
 from ...display import from_here
 from ...errors import NoCluster
+from ..config import STATE_NAME
+from ..config.spec import GATEWAY
 from ..folder.data_folders import delete_all, node_folders
-from ..folder.guard import require_disposable, require_visible
 from ..folder.own_file import require_own_file
 from ..folder.paths import Paths
 from ..folder.state import (
@@ -28,7 +29,8 @@ from ..folder.state import (
     locked,
     save_if_possible,
 )
-from ..last_copy import LastCopies, OnlyCopy
+from ..guard import require_disposable, require_stoppable, require_visible
+from ..last_copy import OnlyCopy
 from ..processes.ports import is_free, is_used_by_others, owner_of
 from ..processes.process import Extension, command_line, processes_of_run, terminate, wait_gone
 from ..processes.runs import Run, find_runs, run_in
@@ -83,10 +85,14 @@ def stop_cluster(
     if run is not None and run.deleted and not paths.cluster_json.exists():
         require_own_file(paths, load(paths))
         return _end_out_of_reach(run)
-    load_existing(paths)
+
+    def load_cluster() -> ClusterState:
+        """A wipe also deletes a cluster whose creation has failed."""
+        return (load(paths) if wipe else None) or load_existing(paths)
+
+    load_cluster()  # the lock file needs the folder
     with locked(paths, "down"):
-        state = load_existing(paths)
-        return end_run(paths, state, wipe=wipe, notify=notify)
+        return end_run(paths, load_cluster(), wipe=wipe, notify=notify)
 
 
 def stop_run(run_id: str) -> StopResult:
@@ -143,8 +149,6 @@ def end_run(
 ) -> StopResult:
     """Stop the cluster as `down` does; the caller holds the lock."""
     started = time.monotonic()
-    supervisor = Supervisor(paths)
-    supervisor.is_running()  # raises an exception if it can't be inspected
     run = run_in(paths.run)
     if run is not None:
         state.run_id = run.run_id  # cluster.json may be outdated
@@ -155,10 +159,8 @@ def end_run(
     deleted = describe_wipe(paths, state) if wipe else ""
     extend: Extension = list
     if run is not None and is_memory_needed and not wipe:
-        copies = LastCopies(paths, state, [node.name for node in state.nodes], notify)
-        copies.save()
-        extend = copies.await_saved
-    nodes, stubborn = _end_processes(state.run_id, run, extend, supervisor.shutdown)
+        extend = require_stoppable(paths, state, [node.name for node in state.nodes], notify)
+    nodes, stubborn = _end_processes(state.run_id, run, extend, Supervisor(paths).shutdown)
     _remove_sockets(paths)
     leftovers = _await_no_leftovers(paths, state)
     if not leftovers.found and paths.state.is_dir():
@@ -231,12 +233,25 @@ def delete_data(paths: Paths, *, only_of: str = "") -> None:
     """
     require_disposable(paths, only_of=only_of)
     _remove_sockets(paths)
+    names = [folder.name.partition(".")[0] for folder in node_folders(paths.nodes)]
     # In this order, an interruption leaves either the whole cluster or nothing that looks like one.
     paths.cluster_json.unlink(missing_ok=True)
     paths.token.unlink(missing_ok=True)
     delete_all(paths.nodes)
-    for folder in (paths.run, paths.logs):
-        shutil.rmtree(folder, ignore_errors=True)
+    delete_run_files(paths, names)
+
+
+def delete_run_files(paths: Paths, nodes: list[str]) -> None:
+    """Delete settings and logs. A folder that ``--state`` has named may have other logs, too."""
+    shutil.rmtree(paths.run, ignore_errors=True)
+    own = {*nodes, GATEWAY, paths.supervisor_log.stem, paths.defects.stem}
+    is_dedicated = paths.state.name == STATE_NAME and not paths.logs.is_symlink()
+    for file in paths.logs.glob("*"):
+        if is_dedicated or file.name.partition(".")[0] in own:
+            with contextlib.suppress(OSError):
+                file.unlink()
+    with contextlib.suppress(OSError):
+        paths.logs.rmdir()
 
 
 def _await_no_leftovers(paths: Paths, state: ClusterState) -> Leftovers:

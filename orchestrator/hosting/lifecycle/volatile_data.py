@@ -7,16 +7,23 @@ cluster.
 
 from collections.abc import Callable
 
+from raftcache.common.text.names import join_names
 from raftcache.common.text.program import PROGRAM
 
+from ...admin.observe.view import ClusterView
 from ...display import counted
 from ...errors import BadConfiguration, UsageError
 from ..config.spec import Spec
 from ..folder.data_folders import delete_all
-from ..folder.guard import require_disposable
 from ..folder.paths import Paths
-from ..folder.restart_advice import keeping_keys, rebuild_from_snapshot, restart_of_nodes
+from ..folder.restart_advice import (
+    empty_cluster,
+    keeping_keys,
+    rebuild_from_snapshot,
+    restart_of_nodes,
+)
 from ..folder.state import MEMORY, ClusterState, load, save
+from ..guard import require_disposable
 from ..supervision.supervisor import Supervisor
 from .stop import kill_leftovers
 
@@ -60,6 +67,26 @@ def require_surviving_majority(state: ClusterState, names: list[str], verb: str)
         )
 
 
+def require_surviving_copies(state: ClusterState, view: ClusterView, names: list[str]) -> None:
+    """Refuse a restart of nodes on which the majority depends, as others have lost their memory.
+
+    Raises:
+        UsageError: the data would be lost.
+    """
+    if state.durability != MEMORY:
+        return
+    running = [node for node in view.nodes if node.voter and node.has_process]
+    with_data = {
+        node.name for node in running if node.reported.role != "joining" and not node.reported.joins
+    }
+    if with_data.intersection(names) and len(with_data.difference(names)) < state.quorum():
+        raise UsageError(
+            f"a restart of {join_names(names)} would lose all data, because too few other nodes "
+            "have it (durability: memory)",
+            hint="\n".join(view.diagnose().advice()) or f"{PROGRAM} wait --for ready",
+        )
+
+
 def stop_loses_data(paths: Paths) -> bool:
     """Return whether `down` would lose data now."""
     state = load(paths)
@@ -78,12 +105,12 @@ def require_same_durability(state: ClusterState, spec: Spec, *, alive: bool) -> 
         raise BadConfiguration(
             "storage.durability: memory does not use the data that the nodes have on disk",
             hint=f"durability: {state.durability}   keeps the data\n"
-            f"or, while the cluster runs:  {keeping_keys(f'{PROGRAM} up --wipe')}\n"
-            f"{PROGRAM} up --wipe   deletes the data and makes a new cluster",
+            f"or, while the cluster runs:  {keeping_keys(empty_cluster(state))}\n"
+            f"{empty_cluster(state)}   deletes the data and makes a new cluster",
         )
     if alive:
         raise BadConfiguration(
             f"storage.durability: {spec.durability} needs a new cluster, because the running nodes "
             "have their data in memory",
-            hint=rebuild_from_snapshot(is_in_memory=True),
+            hint=rebuild_from_snapshot(state, is_in_memory=True),
         )

@@ -14,10 +14,10 @@ from ...progress import polling
 from ..access import LocalAccess, observe_once
 from ..folder.data_folders import delete_folder, move_data
 from ..folder.fault_file import end_process_faults, follow_members
-from ..folder.guard import has_only_data_of
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, save
+from ..guard import require_disposable
 from ..readiness import StartFailure, find_unrecoverable
 from ..supervision import gateway
 from ..supervision.supervisor import Supervisor
@@ -93,8 +93,9 @@ class MembershipEffects(MembershipRequests):
     def _delete_replica(self, folder: Path) -> None:
         """Delete a folder if it is provably of this cluster, whose other nodes have its data."""
         with suppress(BadConfiguration, OSError):
-            if has_only_data_of(folder, self._state.cluster_id):
-                delete_folder(folder)
+            state = self._state
+            require_disposable(self._paths, [folder], run_id=state.run_id, only_of=state.cluster_id)
+            delete_folder(folder)
 
     def update_gateway(self) -> None:
         """Update the nodes in the settings of the gateway."""

@@ -6,9 +6,11 @@ user's paths and keys.
 
 import json
 import os
+import re
 import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from itertools import chain, count
 from pathlib import Path
 from typing import Final
 
@@ -17,19 +19,21 @@ IS_INSTALLED: Final = (Path(__file__).parents[3] / "raftcache_orchestrator").is_
 PROGRAM_NAME: Final = "raftcache" if IS_INSTALLED else "bin/cluster"
 """For help pages, for files, and for commands that do not act on the present cluster."""
 
-NODE_VARIABLE: Final = "RAFTCACHE_HINTS_OF_NODES"
-GATEWAY_VARIABLE: Final = "RAFTCACHE_HINTS_OF_GATEWAY"
-"""Like :data:`NODE_VARIABLE`, it has a JSON object with the path for each option."""
+OPTIONS_VARIABLE: Final = "RAFTCACHE_OPTIONS_OF_HINTS"
+"""For nodes and gateways: a JSON object with the path for each option of their `up`."""
+
+_SHELL_WORD: Final = r"""(?:[^\s'"]|'[^']*'|"'")+"""
+_SUGGESTION: Final = (
+    rf"(?m)(^|`|  |&& ){PROGRAM_NAME}(?: --(?:file|state) {_SHELL_WORD})* (?!node\b)(?=[a-z])"
+)
 
 
 class Program:
     """Formats as the name of the program, followed by the options that select the cluster."""
 
-    def __init__(self) -> None:
-        self.options: Mapping[str, str] = {}
+    def __init__(self, options: Mapping[str, str]) -> None:
+        self.options = options
         """The options as the user has typed them."""
-        self.variable = GATEWAY_VARIABLE
-        """If this variable is set, it replaces the options, because no user has typed them."""
 
     def __str__(self) -> str:
         """Return the words that precede a command, quoted for a shell."""
@@ -37,6 +41,12 @@ class Program:
         for option, value in self._selection().items():
             words += [f"{option}={value}"] if value.startswith("-") else [option, value]
         return shlex.join(words)
+
+    def restate(self, text: str) -> str:
+        """Put these options into the commands of a text whose author could not know them."""
+        if PROGRAM_NAME not in text:
+            return text
+        return re.sub(_SUGGESTION, lambda found: f"{found[1]}{self} ", text)
 
     @contextmanager
     def selecting(self, options: Mapping[str, str]) -> Iterator[None]:
@@ -50,7 +60,7 @@ class Program:
     def _selection(self) -> Mapping[str, str]:
         """Return the options. Inherited paths are relative, so that a folder can be renamed."""
         try:
-            paths: dict[str, str] = json.loads(os.environ[self.variable])
+            paths: dict[str, str] = json.loads(os.environ[OPTIONS_VARIABLE])
         except (KeyError, ValueError):
             return self.options
         with suppress(FileNotFoundError):  # The working directory was deleted.
@@ -58,8 +68,14 @@ class Program:
         return dict.fromkeys(paths, "PATH")
 
 
-PROGRAM: Final = Program()
+PROGRAM: Final = Program({})
 """For commands that act on the present cluster: ``f"{PROGRAM} start n1"``.
 
 Use it only inside functions, because the cluster is unknown while modules are imported.
 """
+
+
+def unused_file_name(stem: str, suffix: str) -> str:
+    """Return a name for a file that a suggested command creates in the working directory."""
+    numbered = (f"{stem}-{number}.{suffix}" for number in count(2))
+    return next(name for name in chain([f"{stem}.{suffix}"], numbered) if not os.path.lexists(name))

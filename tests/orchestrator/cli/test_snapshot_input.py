@@ -64,6 +64,7 @@ def test_the_advice_names_no_temporary_file(shell, send):
 
 
 def test_an_export_keeps_a_file_that_was_created_meanwhile(shell, monkeypatch):
+    shell.document("up")
     file = shell.folder / "keys.jsonl"
 
     def pages(_):
@@ -76,6 +77,7 @@ def test_an_export_keeps_a_file_that_was_created_meanwhile(shell, monkeypatch):
 
 
 def test_an_import_refuses_a_truncated_snapshot(shell):
+    shell.document("up")
     (shell.folder / "cut").write_bytes((shell.folder / "saved").read_bytes()[:-1])
 
     code, _, err = shell("import", "cut")

@@ -1,6 +1,7 @@
 """Every place that deletes or overwrites files, or ends processes, and what protects the data.
 
-test_guard.py compares this list with the source, and tests the rules with its commands.
+test_destructive_places.py compares this list with the source, and test_guard.py tests the rules
+with its commands.
 """
 
 from typing import NamedTuple
@@ -18,18 +19,18 @@ STOPS = ("down", "stop n1", "restart n1", "restart --rolling")
 
 PLACES = [
     Place(
-        "`require_disposable` precedes each deletion, and `LastCopies` each stop.",
+        "`require_disposable` precedes each deletion, and `require_stoppable` each stop.",
         {
             "orchestrator/hosting/lifecycle/new_cluster": 8,
             "orchestrator/hosting/lifecycle/snapshots": 2,
             "orchestrator/hosting/lifecycle/start": 3,
-            "orchestrator/hosting/lifecycle/stop": 14,
+            "orchestrator/hosting/lifecycle/stop": 17,
             "orchestrator/hosting/lifecycle/volatile_data": 2,
         },
         (*WIPES, "down", "up", "snapshot restore backup"),
     ),
     Place(
-        "`LastCopies` precedes a planned stop. `kill` gives up the memory of a node.",
+        "`require_stoppable` precedes a planned stop. `kill` gives up the memory of a node.",
         {
             "orchestrator/cli/commands/top/terminal": 1,
             "orchestrator/hosting/cluster": 1,
@@ -46,7 +47,7 @@ PLACES = [
         ("recover --yes",),
     ),
     Place(
-        "A majority has committed the change, and `has_only_data_of` precedes a deletion.",
+        "A majority has committed the change, and `require_disposable` precedes a deletion.",
         {
             "orchestrator/hosting/membership/effects": 5,
             "orchestrator/hosting/membership/execute": 1,
@@ -62,7 +63,7 @@ PLACES = [
         "They act for the callers that are listed here.",
         {
             "orchestrator/files": 8,
-            "orchestrator/hosting/folder/data_folders": 14,
+            "orchestrator/hosting/folder/data_folders": 12,
             "orchestrator/hosting/processes/process": 1,
             "orchestrator/hosting/supervision/supervisor": 8,
             "raftcache/common/system/process_state": 2,

@@ -10,14 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from orchestrator.hosting import guard
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.folder import guard
 from orchestrator.hosting.folder.state import load, save
+from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.membership.effects import MembershipEffects
 from orchestrator.hosting.processes import process, runs
-from raftcache.client.discovery import NoLocalCluster, local_endpoints
-from tests.orchestrator.hosting.destructive_calls import destructive_calls
-from tests.orchestrator.hosting.destructive_places import COMMANDS, PLACES, STOPS, WIPES
+from raftcache.client.discovery import local_endpoints
+from raftcache.errors import StorageError
+from tests.orchestrator.hosting.destructive_places import COMMANDS, STOPS, WIPES
 from tests.support.shell import SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until
 
@@ -61,12 +62,6 @@ def refusal(shell, command):
     assert code in {1, 69, 78}, err
     assert files() == before
     return err
-
-
-def test_every_destructive_call_is_listed():
-    listed = {module: calls for place in PLACES for module, calls in place.calls.items()}
-
-    assert destructive_calls() == listed, "protect the call, and add it to destructive_places.py"
 
 
 @pytest.mark.parametrize(
@@ -118,15 +113,120 @@ def test_a_second_cluster_has_its_own_state_folder(stopped):
     assert "'scratch' in second" in stopped("--state", "second", "down", "--wipe")[1]
 
 
-def test_an_inner_folder_never_means_the_cluster_above(running):
+def test_a_deleted_file_does_not_select_the_cluster_above(running):
     (running.folder / "inner").mkdir()
     inner = Shell(running.folder / "inner", YAML)
-    with pytest.raises(NoLocalCluster):
-        local_endpoints(inner.folder)
+    assert local_endpoints(inner.folder) == local_endpoints(running.folder), "the nearest cluster"
     inner.document("snapshot", "restore", "../backup")
     (inner.folder / "cluster.yaml").unlink()
 
     assert "has no cluster.yaml" in refusal(inner, "snapshot restore ../backup --wipe")
+
+
+def test_an_inner_cluster_with_another_file_does_not_hide_the_nearest_file(running):
+    (running.folder / "beside").mkdir()
+    inner = Shell(running.folder / "beside", YAML)
+    (inner.folder / "cluster.yaml").rename(inner.folder / "test.yaml")
+    inner.document("--file", "test.yaml", "snapshot", "restore", "../backup")
+
+    assert inner("get", "key")[1] == "value\n"
+    inner.document("--state", ".cluster", "up", "--dry-run")
+
+
+@pytest.mark.parametrize(
+    ("text", "may_wipe"),
+    [
+        ("cluster: orders\nbase_port: 7400", True),
+        ("cluster: renamed\nbase_port: {base_port}", True),
+        ("cluster: renamed\nbase_port: 7400", False),
+    ],
+)
+def test_an_edited_file_stops_a_cluster_whose_state_names_no_file(stopped, text, may_wipe):
+    state = stopped.remembered() | {"file": ""}
+    paths_of(stopped).cluster_json.write_text(json.dumps(state))
+    (stopped.folder / "cluster.yaml").unlink()
+    (stopped.folder / "orders.yaml").write_text(text.format(**state))
+
+    stopped.document("--file", "orders.yaml", "down")
+    refusal(stopped, "--file scratch.yaml down --wipe")
+    stopped.document("--file", "orders.yaml", "down", "--wipe", code=0 if may_wipe else 78)
+
+
+def test_automatic_ports_do_not_describe_a_cluster_with_fixed_ports(stopped):
+    state = stopped.remembered() | {"base_port_auto": False}
+    paths_of(stopped).cluster_json.write_text(json.dumps(state))
+    (stopped.folder / "scratch.yaml").write_text(YAML)
+
+    refusal(stopped, "--file scratch.yaml down --wipe")
+
+
+def test_a_state_folder_alone_gets_no_advice_to_edit_the_file_of_another_cluster(stopped):
+    stopped.document("--file", "scratch.yaml", "--state", "second", "snapshot", "restore", "backup")
+
+    message = refusal(stopped, "--state second up")
+
+    assert "bin/cluster --file scratch.yaml --state second ..." in message
+    assert "--wipe" not in message
+
+
+@pytest.mark.parametrize("name", ["nodes", "nodes/n1"])
+def test_a_copied_folder_does_not_wipe_the_linked_disk_of_its_original(
+    stopped, tmp_path_factory, name
+):
+    link = paths_of(stopped).state / name
+    disk = link.rename(tmp_path_factory.mktemp("disk") / "data")
+    link.symlink_to(disk)
+    copy = Shell(tmp_path_factory.mktemp("copy"), YAML)
+    shutil.copytree(stopped.folder, copy.folder, symlinks=True, dirs_exist_ok=True)
+
+    for command in WIPES:
+        assert f"rm .cluster/{name} " in refusal(copy, command)
+    assert list(disk.rglob("wal-0*"))
+
+    shutil.rmtree(stopped.folder / ".cluster")  # Now the folder was moved.
+    copy.document("down", "--wipe")
+
+
+def test_a_wipe_keeps_unrelated_files_in_a_named_state_folder(stopped):
+    names = ("logs/shop.log", "nodes/list.txt", "discarded/draft")
+    unrelated = [stopped.folder / "shop" / name for name in names]
+    for file in unrelated:
+        file.parent.mkdir(parents=True)
+        file.touch()
+    stopped.document("--state", "shop", "snapshot", "restore", "backup", "--wipe")
+    (stopped.folder / "shop/logs/n1.log.1").touch()
+
+    stopped.document("--state", "shop", "down", "--wipe")
+
+    assert set(stopped.folder.glob("shop/*/*")) == set(unrelated)
+
+
+def test_a_failed_restore_is_repeated_with_its_options_or_wiped(stopped, monkeypatch):
+    def fail(*_, **__):
+        raise StorageError("the disk is full")
+
+    command = "snapshot restore backup --nodes 2 --keep-ttl"
+    assert f"bin/cluster {command} --wipe   " in refusal(stopped, command)
+    monkeypatch.setattr(new_cluster, "bootstrap", fail)
+    stopped.document(*command.split(), "--wipe", code=78)
+
+    assert f"bin/cluster {command}   " in refusal(stopped, "up")
+    assert stopped.document("down", "--wipe")["wiped"]
+
+
+def test_copied_and_moved_folders_share_no_sockets_in_tmp(tmp_path, monkeypatch):
+    monkeypatch.setattr("orchestrator.hosting.folder.paths._supports_sockets", lambda _: False)
+    first = tmp_path / "first"
+    first.mkdir()
+    with cluster_in(first, YAML) as original:
+        copy = Shell(shutil.copytree(first, tmp_path / "copy", symlinks=True), YAML)
+        copy.document("down", "--wipe")
+        original.folder = first.rename(tmp_path / "moved")
+        first.mkdir()
+        with cluster_in(first, YAML):
+            original.status("ok")
+
+        original.document("snapshot", "save", "backup")
 
 
 @pytest.mark.parametrize("command", COMMANDS)

@@ -38,7 +38,7 @@ class SlowlyJoining:
     def transfer_leadership_from(self, _names):
         pass
 
-    def stop(self, names):
+    def stop(self, names, _extend):
         assert not self.learners, f"{names} stopped while {list(self.learners)} could not vote"
         self.stopped += names
 

@@ -328,7 +328,7 @@ def test_the_log_of_the_last_node_with_data_can_be_saved(tmp_path: Path) -> None
 
         with pytest.raises(TryAgain, match="n1 and n3 lost their state") as caught:
             cluster.up()
-        assert "bin/cluster recover" in caught.value.hint
+        assert "cluster.yaml recover " in caught.value.hint
         with pytest.raises(NoQuorum, match="without a majority") as caught:
             save_snapshot(paths, target, node="n2")
         assert "--offline --from n2" in caught.value.hint

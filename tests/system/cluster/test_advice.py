@@ -193,7 +193,7 @@ def test_data_that_is_only_in_the_memory_of_the_last_node_is_recovered(operator)
 
 
 def test_a_backup_is_restored_if_no_snapshot_is_left(operator):
-    command = "snapshot restore FILE --wipe && bin/cluster up"
+    command = "snapshot restore FILE --wipe --nodes 3 && bin/cluster up"
     operator.compact_logs()
     operator.shell.document("snapshot", "save", "FILE")
     operator.cluster.kill("all")
@@ -262,22 +262,6 @@ def test_a_node_starts_with_an_old_copy_of_its_folder(tmp_path, is_third_damaged
         operator.follow(f"replace {third if is_third_damaged else name}")
 
         operator.assert_repaired()
-
-
-def test_data_left_in_memory_is_saved_before_a_new_start(tmp_path):
-    with cluster_in(tmp_path, "base_port: auto\nstorage: {durability: memory}\n") as shell:
-        operator = Operator(shell)
-        operator.write()
-        operator.catch_up()
-        operator.cluster.kill("n1,n2")
-
-        assert shell("recover", "--yes")[0] == 64
-        operator.follow(
-            "snapshot save rescue.snapshot --from n3 && bin/cluster down && bin/cluster up"
-        )
-
-        shell.status("ok")
-        assert shell.document("snapshot", "inspect", "rescue.snapshot")["keys"] == 1
 
 
 def test_a_node_that_was_removed_by_a_request_is_ended(operator):

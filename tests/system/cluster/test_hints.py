@@ -10,7 +10,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from tests.support.shell import Shell
+from tests.support.shell import SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
@@ -119,6 +119,41 @@ def test_a_cluster_whose_files_were_deleted_keeps_its_keys(user, durability, del
     user.assert_repaired()
 
 
+@pytest.mark.parametrize(
+    ("durability", "verbs"), [("os", "down snapshot snapshot up"), ("memory", "export up import")]
+)
+def test_a_new_cluster_gets_the_size_of_the_old_one(user, durability, verbs):
+    user.begin(durability, 1)
+    user.edit(nodes=3, cluster="renamed")
+    assert f"write cluster: demo   in {user.file.name}" in user.output("up")
+
+    user.follow("up", verbs)
+
+    assert [folder.name for folder in user.nodes.iterdir()] == ["n1"]
+
+
+def test_a_restart_counts_the_nodes_that_have_lost_their_memory(user):
+    user.begin("memory", 3)
+    user.type("kill n1")
+
+    assert "would lose all data" in user.output("restart n2 --rolling")
+    user.follow("restart n2", "start")
+
+    user.type("restart n2")
+    user.assert_repaired()
+
+
+def test_the_keys_of_a_minority_in_memory_reach_the_new_cluster(user):
+    user.begin("memory", 2)
+    (user.shell.folder / "rescue.snapshot").write_text("of an earlier outage")
+    user.type("kill followers")
+
+    assert "keep no data on disk" in user.output("recover --yes")
+    user.follow("status", "snapshot down up import")
+
+    user.assert_repaired()
+
+
 def test_no_start_is_suggested_for_data_that_was_in_memory(user):
     user.begin("memory", 1)
 
@@ -134,7 +169,8 @@ def test_a_node_whose_files_are_back_is_started(user, tmp_path):
     for lost in (user.nodes / "n1/wal-00000001.seg", user.nodes / "n1"):
         user.type("kill n1")
         lost.rename(tmp_path / "away")
-        assert f"`bin/cluster {absolute} " in user.output("start"), "the node's own hint"
+        assert f"`bin/cluster {shlex.join(OPTIONS)} " in user.output("start"), "the node's hint"
+        assert f"`bin/cluster {absolute} " in (user.state / "logs/n1.log").read_text()
         assert " recover " in user.output("status")
         shutil.rmtree(lost, ignore_errors=True)
         (tmp_path / "away").rename(lost)
@@ -143,6 +179,16 @@ def test_a_node_whose_files_are_back_is_started(user, tmp_path):
 
         user.follow("status", "start")
         user.assert_repaired()
+
+
+def test_a_node_suggests_no_options_unless_the_user_gives_them(tmp_path):
+    with cluster_in(tmp_path, SMALL_LOG + "nodes: 1\nbase_port: auto\n") as shell:
+        shell.document("kill", "n1")
+        (tmp_path / ".cluster/nodes/n1/wal-00000001.seg").unlink()
+
+        assert "`bin/cluster replace n1`" in shell("start")[2]
+        assert "--file" not in (tmp_path / ".cluster/logs/n1.log").read_text()
+        assert "`bin/cluster --state .cluster replace" in shell("logs", "--state", ".cluster")[1]
 
 
 def test_running_nodes_whose_folders_were_deleted_are_restarted(user):

@@ -138,7 +138,7 @@ def test_damaged_log_suggests_replace_and_replace_repairs_it(shell: Shell) -> No
     assert code == 78
     assert f"bin/cluster replace {victim}" in err
     assert f"bin/cluster replace {victim}" in shell("status")[1]
-    assert f"--file {shell.folder}/cluster.yaml replace {victim}" in shell("logs", victim)[1]
+    assert f"bin/cluster replace {victim}" in shell("logs", victim)[1]
 
     code, out, err = shell("replace", victim)
     assert code == 0, err

@@ -167,7 +167,7 @@ def cluster_of(states, durability):
             yield Observation(name, state, is_volatile=durability == "memory")
 
 
-RESCUE = "snapshot save rescue.snapshot --from {} && down && up".format
+RESCUE = "snapshot save rescue.snapshot --from {} && down && up && import rescue.snapshot".format
 
 
 @pytest.mark.parametrize("durability", ["fsync", "os", "memory"])

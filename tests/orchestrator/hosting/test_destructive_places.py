@@ -1,15 +1,16 @@
-"""Finds the calls in the source that delete, move or overwrite files, or end processes."""
+"""The list of destructive places has each call that deletes, moves, overwrites or kills."""
 
 import ast
 from collections import Counter
 
+from tests.orchestrator.hosting.destructive_places import PLACES
 from tests.support.paths import ROOT
 
 _NAMES = {
     *("unlink", "rmtree", "rmdir", "removedirs", "rename", "renames", "truncate", "ftruncate"),
     *("copy2", "copyfile", "copytree", "write_text", "write_bytes"),
     *("replace_file", "replace_if_changed", "delete_all", "delete_folder", "delete_data"),
-    *("move_data", "move_file", "wipe_data", "end_run"),
+    *("move_data", "move_file", "wipe_data", "end_run", "delete_run_files"),
     *("kill", "killpg", "terminate", "send_signal", "pidfd_send_signal"),
     *("stop_program", "kill_program", "kill_leftovers"),
 }
@@ -47,3 +48,9 @@ def destructive_calls():
             calls = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)]
             found[module] = sum(is_destructive(call, source) for call in calls)
     return dict(+found)
+
+
+def test_every_destructive_call_is_listed():
+    listed = {module: calls for place in PLACES for module, calls in place.calls.items()}
+
+    assert destructive_calls() == listed, "protect the call, and add it to destructive_places.py"
