@@ -123,7 +123,7 @@ def log_deleted(paths: Sequence[str], failure: str) -> str:
     """Return the alarm for a running node that has lost these files, and has not replaced them."""
     more = f" (the first of {len(paths)} files)" if len(paths) > 1 else ""
     remedy = (
-        f"{_CANNOT_STORE}: {failure}. Correct that"
+        f"{_CANNOT_STORE}: {failure}. Correct that, and restart the node if this alarm stays"
         if failure
         else "It stores its data again when its directory is in place, or when it is stopped"
     )

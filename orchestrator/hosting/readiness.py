@@ -87,7 +87,8 @@ def await_ready(
             only_failed = is_settled and set(not_ready) <= set(failed)
             find_unrecoverable(supervisor, not_ready, failed)
             progress.update(view, not_ready)
-            if deadline.has_passed or only_failed or not view.supervisor_running:
+            is_late = deadline.has_passed or _lacks_files(view, not_ready, began)
+            if is_late or only_failed or not view.supervisor_running:
                 raise _explain(paths, view, not_ready, failed, time.monotonic() - began)
             time.sleep(max(POLL_SECONDS, POLL_SHARE * (time.monotonic() - began)))
 
@@ -99,6 +100,18 @@ def _awaited(view: ClusterView, diagnosis: Diagnosis) -> list[str]:
     late = [node.name for node in view.nodes if node.state != "ready"]
     stuck = diagnosis.cut_off(late) + diagnosis.with_lost_entries
     return [name for name in late if name not in stuck]
+
+
+def _lacks_files(view: ClusterView, not_ready: list[str], began: float) -> bool:
+    """Return whether only nodes that have lost files, and are not storing them, cause the delay."""
+    nodes = [node.observation for node in view.nodes]
+    lost = {node.id for node in nodes if node.awaits_files and not node.reported.snapshot_progress}
+    if not lost or time.monotonic() < began + LATE_SECONDS:
+        return False
+    if view.leader is not None:
+        return lost.issuperset(not_ready)
+    diagnosis = view.diagnose()
+    return not diagnosis.can_elect([name for name in diagnosis.may_vote if name not in lost])
 
 
 def _require_usable_data(diagnosis: Diagnosis, names: set[str]) -> None:

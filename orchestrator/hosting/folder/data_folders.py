@@ -180,14 +180,14 @@ def is_in_use(folder: Path) -> bool:
 
 def cluster_id_in(file: Path) -> str | None:
     """Return the cluster id in an identity, a segment or a snapshot; None if it can't be read."""
-    from raftcache.storage.snapshot_file import SnapshotReader  # noqa: PLC0415 - slow to import
-
     with suppress(RaftCacheError, OSError):
         if file.name == IDENTITY_NAME:
             return decode_identity(file.read_bytes(), str(file)).cluster_id
         if segment_number(file.name):
             with file.open("rb") as segment:
                 return decode_segment_header(segment.read(SECTOR_BYTES), str(file)).cluster_id
+        from raftcache.storage.snapshot_file import SnapshotReader  # noqa: PLC0415 - slow import
+
         with closing(SnapshotReader(OS_FILES, str(file), cluster_id=None)) as reader:
             return reader.cluster_id
     return None

@@ -14,8 +14,9 @@ from raftcache.common.system.process_state import Process, send
 from raftcache.common.system.unix_sockets import accepts_connections
 from raftcache.common.text.program import PROGRAM
 
+from ...admin.cluster import UP
 from ...display import from_here
-from ...errors import NoCluster
+from ...errors import NoCluster, TryAgain
 from ..config import STATE_NAME
 from ..config.spec import GATEWAY
 from ..folder.data_folders import delete_all, node_folders
@@ -160,7 +161,12 @@ def end_run(
     extend: Extension = list
     if run is not None and is_memory_needed and not wipe:
         extend = require_stoppable(paths, state, [node.name for node in state.nodes], notify)
-    nodes, stubborn = _end_processes(state.run_id, run, extend, Supervisor(paths).shutdown)
+    supervisor = Supervisor(paths)
+    try:
+        nodes, stubborn = _end_processes(state.run_id, run, extend, supervisor.shutdown)
+    except OnlyCopy:
+        _start_again(supervisor, state)
+        raise
     _remove_sockets(paths)
     leftovers = _await_no_leftovers(paths, state)
     if not leftovers.found and paths.state.is_dir():
@@ -178,6 +184,14 @@ def end_run(
         wiped=wipe and not leftovers.found,
         deleted=deleted,
     )
+
+
+def _start_again(supervisor: Supervisor, state: ClusterState) -> None:
+    """Undo a stop that was refused late, because a node has noticed its loss only after SIGTERM."""
+    names = [node.name for node in state.nodes if node.wanted == UP]
+    with contextlib.suppress(TryAgain):
+        for name in [*names, GATEWAY] if state.has_gateway else names:
+            supervisor.start_program(name)
 
 
 def _end_processes(

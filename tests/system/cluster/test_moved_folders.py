@@ -8,6 +8,10 @@ import subprocess
 import psutil
 import pytest
 
+from orchestrator.errors import Unfinished
+from orchestrator.hosting import readiness
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.last_copy import LastCopies
 from tests.support.folders_in_use import delete_in_use
 from tests.support.shell import cluster_in
 from tests.support.waiting import wait_until
@@ -90,6 +94,25 @@ def test_a_refused_stop_ends_no_process_although_no_node_has_noticed_the_loss(sh
     shell.document("restart", "n1,n3")
 
 
+def test_a_stop_that_is_refused_late_starts_the_other_nodes_again(shell, nodes, monkeypatch):
+    def lose_folders(*_):
+        for name in ("n1", "n3"):
+            shutil.rmtree(nodes / name)
+            (nodes / name).touch()
+
+    shell.settled("n2")
+    before = shell.pids()
+    monkeypatch.setattr(LastCopies, "save", lose_folders)
+
+    assert shell("down")[0] == 1
+
+    wait_until(lambda: "n2" in shell.pids(), "n2 runs again")
+    for name in ("n1", "n3"):
+        (nodes / name).unlink()
+    wait_until(lambda: not any(psutil.pid_exists(before[name]) for name in ("n1", "n3")))
+    shell.document("up")
+
+
 def copy(source, target):
     subprocess.run(["cp", "-a", f"{source}/.", target], check=True)
 
@@ -127,3 +150,17 @@ def test_a_copy_at_the_former_path_of_a_renamed_cluster_is_only_a_copy(shell, no
     renamed.rename(state)
     assert "the cluster is not running" in err
     shell.status("ok")
+
+
+def test_up_names_lost_files_early_and_a_rolling_restart_stores_them(shell, nodes, monkeypatch):
+    monkeypatch.setattr(readiness, "LATE_SECONDS", 0)
+    shell.document("kill", "n2", "--no-wait")
+    for name in ("n1", "n3"):
+        shutil.rmtree(nodes / name)
+    wait_until(lambda: shell("status")[1].count("log_deleted: ") == 2, "both nodes notice it")
+
+    with pytest.raises(Unfinished, match="writes are refused") as refusal:
+        Cluster.at(shell.folder / "cluster.yaml").up(seconds=3600)
+
+    assert "restart n1,n3" in refusal.value.hint
+    shell.document("restart", "--rolling")

@@ -255,3 +255,18 @@ def test_a_snapshot_that_was_deleted_with_its_directory_does_not_fail_the_repair
 
     assert cluster.ask(name, "snapshot", admin=True)["ok"]
     assert_survives_power_cut(cluster)
+
+
+def test_terms_do_not_rise_while_a_majority_cannot_store_its_votes():
+    cluster, leader, (follower, sound) = ready(profile=SNAPPY)
+    for name in (leader, follower):
+        swap(cluster.hosts[name], {})
+    alarms_after_check(cluster)
+    cluster.kill(sound)
+    cluster.start(sound)
+    cluster.run_ms(3_000)
+    term = cluster.ask(sound, "status")["term"]
+
+    cluster.run_ms(3_000)
+
+    assert cluster.ask(sound, "status")["term"] == term
