@@ -54,8 +54,8 @@ def how_to_begin_again(directory: str) -> str:
             "--restore FILE`, or empty"
         )
     return (
-        f"begin again from a saved snapshot, with `{PROGRAM} snapshot restore FILE --wipe && "
-        f"{PROGRAM} up`, or empty, with `{PROGRAM} up --wipe`"
+        f"begin again from a saved snapshot, with `{PROGRAM} snapshot restore FILE --wipe "
+        f"--nodes 1 && {PROGRAM} up`, or empty, with `{PROGRAM} up --wipe --nodes 1`"
     )
 
 

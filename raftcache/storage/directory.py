@@ -65,7 +65,7 @@ def no_identity(files: Files, directory: str) -> WrongDirectory:
     return StateLost(
         f"{directory} holds no state of a node: {IDENTITY_NAME} is missing. A node that is new, or "
         f"has lost its state, must join as a new member. If it can't, put the directory back, or "
-        f"begin an empty cluster with `{PROGRAM} up --wipe`"
+        f"look for data that is left with `{PROGRAM} recover`"
     )
 
 

@@ -5,6 +5,7 @@ deleted, so it is recognised by its path. Any other file must have the cluster's
 """
 
 import os
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Protocol
 
@@ -73,21 +74,34 @@ def _is_likeliest(paths: Paths, file: Path) -> bool:
     return file.name == FILE_NAME or not is_default
 
 
+def _looks_edited(paths: Paths, file: Path, state: KnownCluster) -> bool:
+    """Judge a file if cluster.json names none, because it is older or was rebuilt."""
+    is_plausible = file.name == FILE_NAME or _spec_in(file) is None or _resembles(file, state)
+    return is_plausible and _is_likeliest(paths, file) and not _has_other_file(file, state)
+
+
 def _may_be_edited(file: Path, state: KnownCluster) -> bool:
-    """Return whether neither cluster.json (older, or rebuilt) nor a file shows another owner."""
-    return not state.file and not any(_describes(other, state) for other in _files_beside(file))
+    """Return whether neither cluster.json nor a file that fits better speaks against a file."""
+    if state.file or _has_other_file(file, state):
+        return False
+    others = _files_beside(file)
+    return _resembles(file, state) or not any(_resembles(other, state) for other in others)
+
+
+def _has_other_file(file: Path, state: KnownCluster) -> bool:
+    return any(_describes(other, state) for other in _files_beside(file))
 
 
 def _files_beside(file: Path) -> set[Path]:
-    return set(file.parent.glob("*.y*ml")) - {file}
+    """Return no files without the extra, because `status` and `get` must work without a parser."""
+    return set(file.parent.glob("*.y*ml")) - {file} if find_spec("yaml") else set()
 
 
-def _looks_edited(paths: Paths, file: Path, state: KnownCluster) -> bool:
-    spec = None if file.name == FILE_NAME else _spec_in(file)
-    is_similar = (
-        spec is None or state.cluster in {"", spec.cluster} or spec.base_port == state.base_port
+def _resembles(file: Path, state: KnownCluster) -> bool:
+    spec = _spec_in(file)
+    return spec is not None and (
+        state.cluster in {"", spec.cluster} or spec.base_port == state.base_port
     )
-    return is_similar and _is_likeliest(paths, file) and _may_be_edited(file, state)
 
 
 def _describes(file: Path, state: KnownCluster) -> bool:

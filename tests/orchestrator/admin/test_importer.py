@@ -164,7 +164,12 @@ def test_import_looks_for_its_keys_if_any_may_have_been_evicted(
     )
 
     with pytest.raises(CheckFailed, match="2 of the 5") if is_checked else nullcontext():
-        assert export._write(SimpleNamespace(cluster=None), importer) == 0
+        assert (
+            export._write(
+                SimpleNamespace(cluster=None, options=SimpleNamespace(path="keys")), importer
+            )
+            == 0
+        )
 
 
 def test_the_outcome_is_unknown_if_the_cluster_stops_during_an_import(stack, monkeypatch):
@@ -174,4 +179,4 @@ def test_the_outcome_is_unknown_if_the_cluster_stops_during_an_import(stack, mon
     )
 
     with pytest.raises(OutcomeUnknown, match="the import has stopped"):
-        export._write(SimpleNamespace(cluster=None), importer)
+        export._write(SimpleNamespace(cluster=None, options=SimpleNamespace(path="keys")), importer)

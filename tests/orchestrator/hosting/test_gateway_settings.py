@@ -244,11 +244,11 @@ def test_certificates_are_compared_by_their_absolute_paths(paths: Paths) -> None
     assert compared["gateway.tls.key"] == "/etc/a.key"
 
 
-def test_a_taken_address_of_another_interface_is_refused_before_a_restart() -> None:
+def test_a_taken_address_of_another_interface_is_refused_before_a_restart(paths: Paths) -> None:
     state = state_of(SPEC)
     with socket.create_server(("127.0.0.2", 0)) as taken:
         state.redis = f"127.0.0.2:{taken.getsockname()[1]}"
 
-        _require_usable_addresses(state, held={state.redis})
+        _require_usable_addresses(paths, state, held={state.redis})
         with pytest.raises(BadConfiguration, match=r"gateway\.redis: .* is in use"):
-            _require_usable_addresses(state, held=set())
+            _require_usable_addresses(paths, state, held=set())

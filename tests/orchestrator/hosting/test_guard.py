@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -148,8 +149,16 @@ def test_an_edited_file_stops_a_cluster_whose_state_names_no_file(stopped, text,
     (stopped.folder / "orders.yaml").write_text(text.format(**state))
 
     stopped.document("--file", "orders.yaml", "down")
-    refusal(stopped, "--file scratch.yaml down --wipe")
+    refusal(stopped, "--file scratch.yaml down" + ("" if may_wipe else " --wipe"))
     stopped.document("--file", "orders.yaml", "down", "--wipe", code=0 if may_wipe else 78)
+
+
+def test_the_default_file_of_an_older_cluster_needs_no_parser(stopped, monkeypatch):
+    paths_of(stopped).cluster_json.write_text(json.dumps(stopped.remembered() | {"file": ""}))
+    for module in ("yaml", "orchestrator.hosting.config.yaml_text"):
+        monkeypatch.setitem(sys.modules, module, None)
+
+    assert load(paths_of(stopped)).cluster == "orders"
 
 
 def test_automatic_ports_do_not_describe_a_cluster_with_fixed_ports(stopped):

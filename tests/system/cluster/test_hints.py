@@ -171,6 +171,7 @@ def test_a_node_whose_files_are_back_is_started(user, tmp_path):
         lost.rename(tmp_path / "away")
         assert f"`bin/cluster {shlex.join(OPTIONS)} " in user.output("start"), "the node's hint"
         assert f"`bin/cluster {absolute} " in (user.state / "logs/n1.log").read_text()
+        assert "--wipe" not in (user.state / "logs/n1.log").read_text()
         assert " recover " in user.output("status")
         shutil.rmtree(lost, ignore_errors=True)
         (tmp_path / "away").rename(lost)
