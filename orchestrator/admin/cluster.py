@@ -104,6 +104,11 @@ class ClusterInfo(msgspec.Struct, kw_only=True):
     slowness: float = 1.0
     """Election timeout of this run relative to the default; at least 1."""
 
+    @property
+    def extra_seconds(self) -> float:
+        """What a time limit needs in addition, to last through about three slow elections."""
+        return self.slowness - 1.0
+
     def node(self, name: str) -> NodeRecord:
         """Return the record of a node by its name."""
         return next(record for record in self.nodes if record.name == name)

@@ -15,6 +15,10 @@ if TYPE_CHECKING:
     from ..admin.remote.access import RemoteAccess
 
 
+class DefaultSeconds(float):
+    """A time limit that the user has not chosen."""
+
+
 class CommandCall:
     """What a command receives: its options, its output and its cluster."""
 
@@ -54,6 +58,12 @@ class CommandCall:
             return self.paths
         except NoCluster:
             return None
+
+    def request_seconds(self, seconds: float) -> float:
+        """Return the time limit of a request. A default grows if elections are slow."""
+        if isinstance(seconds, DefaultSeconds) and self.remote is None:
+            return seconds + self.cluster.load().extra_seconds
+        return seconds
 
 
 Argument: TypeAlias = Callable[[Any], object]
@@ -131,7 +141,7 @@ def request_timeout(default: float | None = None) -> Argument:
     return argument(
         "--timeout",
         type=to_seconds,
-        default=default,
+        default=default and DefaultSeconds(default),
         metavar=f"{default or 30:g}s",
         help=f"deadline of each request (default: {shown})",
     )

@@ -25,7 +25,7 @@ def open_client(call: CommandCall, seconds: float) -> "closing[OneShotClient]":
         UsageError: the environment has no fence.
     """
     fence = _read_fence() if getattr(call.options, "fence", False) else None
-    client = call.cluster.client(seconds)
+    client = call.cluster.client(call.request_seconds(seconds))
     client.fence = fence
     return closing(client)
 

@@ -16,6 +16,7 @@ from raftcache.raft.types import RaftOptions
 from raftcache.settings import (
     LIVE_SETTINGS,
     SETTINGS_FORMAT,
+    SLOW_MOTION_FILE,
     LimitSettings,
     SharedSettings,
     from_sections,
@@ -133,6 +134,7 @@ class SettingsFile:
 
     def __init__(self, path: str) -> None:
         self.path = path
+        self.is_slow_motion = Path(path).with_name(SLOW_MOTION_FILE).exists()
         self._due_ms = 0
         self._version: tuple[int, ...] = ()
 
@@ -162,13 +164,19 @@ def tick_ms_of(settings: SharedSettings) -> int:
     return max(1, settings.heartbeat_ms // 5)
 
 
-def options_of(settings: SharedSettings) -> RaftOptions:
-    """Return the options of Raft's core, in ticks."""
+def options_of(settings: SharedSettings, *, slow_motion: bool = False) -> RaftOptions:
+    """Return the options of Raft's core, in ticks.
+
+    Early elections and transfers wait for no timeout. So in slow motion, a vote takes half of the
+    shortest election timeout.
+    """
     tick_ms = tick_ms_of(settings)
+    election_ticks_min = settings.election_timeout_min_ms // tick_ms
     return RaftOptions(
         heartbeat_ticks=max(1, settings.heartbeat_ms // tick_ms),
-        election_ticks_min=settings.election_timeout_min_ms // tick_ms,
+        election_ticks_min=election_ticks_min,
         election_ticks_max=settings.election_timeout_max_ms // tick_ms,
+        vote_delay_ticks=(election_ticks_min + 1) // 2 if slow_motion else 0,
     )
 
 

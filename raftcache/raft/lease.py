@@ -44,7 +44,7 @@ def send_vote(state: RaftState, response: RequestVoteResponse, *, transfer: bool
 
     To refuse the vote instead would cost an election timeout, because the request is not repeated.
     """
-    if response.vote_granted and is_bound(state, transfer=transfer):
+    if response.vote_granted and (is_bound(state, transfer=transfer) or _is_slowed(state)):
         state.promise.held_vote = response
     else:
         state.after_persist.append(response)
@@ -57,9 +57,14 @@ def on_time(state: RaftState, now_us: int) -> None:
     if given.is_new:
         given.is_new = False
         given.until_us = now_us + LEASE_US
-    if given.held_vote is not None and now_us >= given.until_us:
+    if given.held_vote is not None and now_us >= given.until_us and not _is_slowed(state):
         state.after_persist.append(given.held_vote)
         given.held_vote = None
+
+
+def _is_slowed(state: RaftState) -> bool:
+    """Return whether a granted vote waits for slow motion. It has reset the election timer."""
+    return state.leader_id is None and state.election_ticks < state.options.vote_delay_ticks
 
 
 def vote_delay_us(state: RaftState) -> int:

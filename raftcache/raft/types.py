@@ -78,6 +78,8 @@ class RaftOptions:
         election_ticks_max: the longest election timeout. A leader steps down if no majority has
             answered for this long.
             The spread should be several message delays, or votes split again and again (§5.2).
+        vote_delay_ticks: how long a granted vote waits before it is sent, so that people can watch
+            an election. It must arrive before the candidate's timeout.
         append_bytes_max: bytes of entries in one AppendEntries; one entry always fits.
         inflight_messages_max: AppendEntries with entries that may be unanswered, per follower.
         inflight_bytes_max: their bytes, per follower. This limits the memory for a slow follower.
@@ -88,6 +90,7 @@ class RaftOptions:
     heartbeat_ticks: int = 5
     election_ticks_min: int = 15
     election_ticks_max: int = 30
+    vote_delay_ticks: int = 0
     append_bytes_max: int = 1024 * 1024
     inflight_messages_max: int = 128
     inflight_bytes_max: int = 8 * 1024 * 1024

@@ -30,7 +30,7 @@ class MembershipRequests:
     def __init__(self, cluster: ClusterAccess, state: ClusterInfo, seconds: float = 0) -> None:
         self._cluster = cluster
         self._state = state
-        self.seconds = max(ASK_SECONDS, seconds)
+        self.seconds = max(ASK_SECONDS + state.extra_seconds, seconds)
         """The time limit of each request, without the time that a slow link needs."""
 
     def members(self) -> Members:

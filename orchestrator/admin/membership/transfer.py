@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from raftcache.common.text.program import PROGRAM
+from raftcache.limits import TIMEOUT_MS_MAX
 
 from ...errors import NoQuorum, OrchestratorError, TryAgain, UsageError
 from ..access import ClusterAccess
@@ -96,7 +97,8 @@ def transfer_leadership(
     if target == leader:
         return Transfer(old_leader=leader, old_term=term, leader=leader, term=term, after_ms=0.0)
     began_ms = time.monotonic() * 1000
-    timeout_ms = int(seconds * 1000)
+    seconds += state.extra_seconds
+    timeout_ms = min(int(seconds * 1000), TIMEOUT_MS_MAX)
     # Without `forward`, the request does not reach a newer leader, which may stay.
     fields: dict[str, Any] = {"op": "leader_transfer", "timeout_ms": timeout_ms, "forward": False}
     if target is not None:

@@ -102,7 +102,8 @@ def run_lock(call: CommandCall) -> int:
     state = call.cluster.load()
     endpoints = [node.client for node in state.nodes]
     key = _credential_path(call)
-    timeout = options.timeout + (0 if call.remote is None else call.remote.link_seconds)
+    link_seconds = 0 if call.remote is None else call.remote.link_seconds
+    timeout = call.request_seconds(options.timeout) + link_seconds
     with Client(endpoints, timeout=timeout, session_ttl=options.ttl / 1_000, key=key) as client:
         try:
             _check_cluster(client, state)

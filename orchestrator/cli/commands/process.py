@@ -190,7 +190,7 @@ def who_leads(
         return [f"{failover.leader} still leads term {failover.term}"]
     if failover.leader is None:
         seconds = failover.waited_seconds
-        words = f"no new leader within {seconds:g} s:  {PROGRAM} wait --for leader"
+        words = f"no new leader within {seconds:.0f} s:  {PROGRAM} wait --for leader"
         return [words] if seconds else []
     leader = console.paint(failover.leader, "bold")
     votes = " and ".join(failover.votes) if failover.votes else "its peers"

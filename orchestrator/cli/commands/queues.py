@@ -22,7 +22,15 @@ from ...admin.data.queues import QueueAdmin
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, CheckFailed, OrchestratorError, UsageError
 from ...progress import ProgressNotes
-from ..command import CommandCall, argument, command, number, request_timeout, switch
+from ..command import (
+    CommandCall,
+    DefaultSeconds,
+    argument,
+    command,
+    number,
+    request_timeout,
+    switch,
+)
 from ..console import Console, agrees, columns, has_width, one_line
 from ..fence import FENCE, open_client
 from .inspect import collect, show
@@ -102,7 +110,7 @@ def run_queue(call: CommandCall) -> int:
 
 
 def _client(call: CommandCall) -> "closing[OneShotClient]":
-    return open_client(call, call.options.timeout or LONG_TIMEOUT_SECONDS)
+    return open_client(call, call.options.timeout or DefaultSeconds(LONG_TIMEOUT_SECONDS))
 
 
 def _list_queues(call: CommandCall) -> int:

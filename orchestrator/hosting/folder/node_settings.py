@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from raftcache.common.text.program import PROGRAM
-from raftcache.settings import SECTIONS, SETTINGS_FORMAT, to_sections
+from raftcache.settings import SECTIONS, SETTINGS_FORMAT, SLOW_MOTION_FILE, to_sections
 
 from ...admin.cluster import NodeRecord
 from ...errors import BadConfiguration
@@ -23,6 +23,10 @@ from .state import ClusterState
 
 def write_settings(paths: Paths, state: ClusterState, spec: Spec) -> list[str]:
     """Write the settings of every node; return the names of the nodes whose settings changed."""
+    if state.slow > 1:
+        replace_if_changed(paths.run / SLOW_MOTION_FILE, b"")
+    else:
+        (paths.run / SLOW_MOTION_FILE).unlink(missing_ok=True)
     return _write_all(paths, state, to_sections(spec))
 
 

@@ -72,6 +72,9 @@ def test_wait_for_a_leader_scales_with_slow_elections(
     assert after_loss_of("n1", answers=slow, slowness=10).waited_seconds == 20.0
     assert (usual.asked, slow.asked) == (3, 21)
 
+    elected = FixedStatuses({"node": "n2", "role": "leader", "term": 5, "election": WON})
+    assert after_loss_of("n1", answers=elected, slowness=10).waited_seconds == 0.0
+
 
 def test_no_wait_for_a_leader_after_follower_or_quorum_loss() -> None:
     follower, quorum = FixedStatuses(), FixedStatuses()

@@ -7,6 +7,7 @@ from orchestrator.hosting.lifecycle.start import start_cluster
 from orchestrator.hosting.processes.process import processes_of_run
 from raftcache.client import Client, Compacted
 from raftcache.client.recipes import Lock
+from raftcache.node.settings_file import SettingsFile
 
 pytestmark = pytest.mark.processes
 
@@ -26,6 +27,7 @@ def test_a_run_has_nothing_of_the_run_before(cluster):
     run_id = cluster.state.run_id
     assert first.started == NAMES
     assert cluster.state.slowness == 2
+    assert SettingsFile(str(cluster.paths.settings("n1"))).is_slow_motion
 
     cluster.kill("n1", wait=False)
     cluster.pause("n2", wait=False)
@@ -35,6 +37,7 @@ def test_a_run_has_nothing_of_the_run_before(cluster):
     assert again.started == ["n1"]
     assert "n2 was paused, and was resumed" in notes
     assert cluster.state.slowness == 2, "running nodes keep their timings"
+    assert not SettingsFile(str(cluster.paths.settings("n1"))).is_slow_motion
     assert cluster.state.run_id == run_id
 
     cluster.stop("n3", wait=False)
