@@ -8,7 +8,8 @@ from pathlib import Path
 
 import msgspec
 
-from raftcache.protocol.fault_rules import FAULT_FILE, FaultRule, StoredRules
+from raftcache.common.formats.fault_file import FAULT_FILE
+from raftcache.protocol.fault_rules import FaultRule, StoredRules
 from raftcache.transport.fault_injection import LinkFaults
 
 from .settings_file import Settings

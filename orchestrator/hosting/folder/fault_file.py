@@ -11,7 +11,8 @@ from contextlib import contextmanager
 
 import msgspec
 
-from raftcache.protocol.fault_rules import FAULT_FILE, StoredRules
+from raftcache.common.formats.fault_file import FAULT_FILE
+from raftcache.protocol.fault_rules import StoredRules
 
 from ...admin.faults import FaultList
 from ...admin.links import rules_for

@@ -7,12 +7,12 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 
+from raftcache.common.process.environment import RUN_ID_VARIABLE
 from raftcache.common.system.process_details import all_pids, arguments_of, variable_of
 from raftcache.common.system.process_state import Process, identify, is_alive, sample, send
 
 from ...progress import polling
 
-RUN_ID_VARIABLE = "RAFTCACHE_RUN_ID"
 JOB_VARIABLE = "RAFTCACHE_JOB"
 """Ids of the `lock` and `run` commands that started a process; empty: it may outlive them."""
 

@@ -131,9 +131,10 @@ def _faults(run: Run) -> str:
 
 
 def _kinds(run: Run) -> Iterable[str]:
-    """Yield the most frequent kinds of faults."""
+    """Yield the most frequent kinds of faults, and then the other steps."""
     characters = 0
-    for kind, count in Counter(fault.kind or fault.action for fault in run.faults).most_common():
+    counts = Counter((fault.is_harmless, fault.kind or fault.action) for fault in run.faults)
+    for (_, kind), count in sorted(counts.most_common(), key=lambda item: item[0][0]):
         characters += len(kind)
         if characters > _KINDS_CHARACTERS_MAX:
             yield "and others"

@@ -213,12 +213,15 @@ class Shown(NamedTuple):
     """For a node that does nothing, its condition."""
     condition: str
     term: int
+    cause: str = ""
+    """Why it is down, such as ``killed``."""
 
 
 def shown(node: NodeHealth) -> Shown:
     """Return how a node is drawn. A leader that was deposed unawares is not drawn as leader."""
     if node.condition in _WITHOUT_ROLE or node.role is None:
-        return Shown(node.condition, node.condition, 0)
+        cause = node.state if node.condition == "down" else ""
+        return Shown(node.condition, node.condition, 0, cause)
     role = node.label if node.label == "former leader" else node.role.removeprefix("pre_")
     return Shown(role, node.condition, node.term or 0)
 

@@ -3,6 +3,9 @@
 import os
 from collections.abc import Mapping
 
+RUN_ID_VARIABLE = "RAFTCACHE_RUN_ID"
+"""Identifies a run of a local cluster, from `up` to `down`, in each of its processes."""
+
 
 def read_variable(name: str, environment: Mapping[str, str] = os.environ) -> str:
     """Return the value of a variable, or an empty string if it has none.

@@ -77,8 +77,7 @@ async def run(context: LiveContext, call: RouteCall) -> Done:
         raise HttpError(HTTPStatus.NOT_FOUND, f"there is no such command: use {known}")
     wanted = await call.document(Selection, BODY_BYTES_MAX, '{"nodes": ["n1"]}')
     arguments = _arguments(context, name, wanted.nodes)
-    with context.events.processes.killing(wanted.nodes if name == "kill" else ()):
-        await context.command.run(arguments)
+    await context.command.run(arguments)
     return Done(f"{PROGRAM} {shlex.join(arguments)}")
 
 

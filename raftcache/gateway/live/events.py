@@ -127,8 +127,7 @@ class LiveEvents:
     """The events of all nodes of a cluster. It asks them for what events do not tell."""
 
     def __init__(self, context: Context, incidents: Incidents) -> None:
-        self.processes = ProcessWatch()
-        self._collector = _Collector(context, self.processes, incidents)
+        self._collector = _Collector(context, incidents)
         self._history = _History()
         self._news = asyncio.Condition()
         self._followers = 0
@@ -192,7 +191,7 @@ class LiveEvents:
 class _Collector:
     """Receives the events, and completes them. What it knows stays while it is disconnected."""
 
-    def __init__(self, context: Context, processes: ProcessWatch, incidents: Incidents) -> None:
+    def __init__(self, context: Context, incidents: Incidents) -> None:
         self._incidents = incidents
         self._own_process = _OwnProcess()
         self._context = context
@@ -209,7 +208,7 @@ class _Collector:
         self._held: list[dict[str, Any]] = []
         self._heard: dict[str, dict[str, Any]] = {}
         """The last event of each node."""
-        self._processes = processes
+        self._processes = ProcessWatch()
         self._changes: list[ProcessChange] = []
         """The process changes whose time is not known yet."""
         self._shown: dict[str, ProcessState] = {}

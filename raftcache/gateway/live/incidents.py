@@ -6,7 +6,7 @@ several nodes, a node that restarts forgets its alarms, and the logs of other ho
 
 import asyncio
 import logging
-from collections import deque
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
 from pathlib import Path
@@ -33,7 +33,7 @@ from raftcache.status import Status
 from .logs import log_paths
 
 KEPT_MAX: Final = 100
-"""The number of incidents kept per log, so that frequent alarms do not displace crashes."""
+"""The number of incidents kept per log. Frequent incidents do not displace rare incidents."""
 TOGETHER_MS: Final = 2_000
 """The same alarm on several nodes within this time is listed once."""
 _COMPARING_ALARMS: Final = frozenset({Alarm.NEVER_EVICT_DIFFERS, Alarm.TRUSTED_KEYS_DIFFER})
@@ -47,7 +47,7 @@ class Incidents:
     def __init__(self, context: Context) -> None:
         self.count = 0
         self._context = context
-        self._by_log: dict[str, deque[Incident]] = {}
+        self._by_log: dict[str, list[Incident]] = {}
         self._tails: dict[str, LogTail] = {}
         self._crashes = CrashParser()
         self._reading = asyncio.Lock()
@@ -99,7 +99,12 @@ class Incidents:
 
     def _add(self, log: str, incident: Incident) -> None:
         self.count += 1
-        self._by_log.setdefault(log, deque(maxlen=KEPT_MAX)).append(incident)
+        kept = self._by_log.setdefault(log, [])
+        kept.append(incident)
+        if len(kept) > KEPT_MAX:
+            codes = [code_of(earlier.detail) for earlier in kept]
+            [(most_frequent, _)] = Counter(codes).most_common(1)
+            del kept[codes.index(most_frequent)]
         if incident.what.startswith("alarm"):
             alarms = self._alarms.setdefault(incident.process, {})
             code = code_of(incident.detail)

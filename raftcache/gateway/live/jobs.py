@@ -21,7 +21,9 @@ from .elements import Excerpt, excerpt_of
 ROWS: Final = 20
 """The maximum number of jobs per page. Their values are read in full."""
 CHANGED_AT_ONCE: Final = 100
+IDS_AT_ONCE: Final = 10_000
 _ID_MAX: Final = 2**53
+_IDS: Final = rf"^[0-9]{{1,16}}(,[0-9]{{1,16}}){{0,{CHANGED_AT_ONCE - 1}}}$"
 
 _Prefix: TypeAlias = Annotated[bytes, Meta(description="The prefix of the queue.")]
 _After: TypeAlias = Annotated[int, Meta(ge=0, le=_ID_MAX, description="Begin after this ID.")]
@@ -32,14 +34,16 @@ class JobsQuery(msgspec.Struct, frozen=True):
 
     prefix: _Prefix = b""
     after: _After = 0
+    ids_only: Annotated[bool, Meta(description="List more jobs, but only their `ids`.")] = False
 
 
 class ChangeQuery(FenceQuery, frozen=True):
-    """The next failed jobs of a queue, or one of them."""
+    """The next failed jobs of a queue, or some of them."""
 
     prefix: _Prefix = b""
     after: _After = 0
     id: Annotated[int, Meta(ge=0, le=_ID_MAX, description="Only this job; 0: the next jobs.")] = 0
+    ids: Annotated[str, Meta(pattern=_IDS, description="Only these jobs, such as `3,7`.")] = ""
 
 
 class FailedJobRow(msgspec.Struct, frozen=True):
@@ -51,11 +55,12 @@ class FailedJobRow(msgspec.Struct, frozen=True):
     error: str | None
 
 
-class FailedJobs(msgspec.Struct, frozen=True):
+class FailedJobs(msgspec.Struct, frozen=True, omit_defaults=True):
     """A page of failed jobs. Unless `next` is null, more jobs follow the job with that ID."""
 
     jobs: list[FailedJobRow]
     next: int | None
+    ids: list[int] | None = None
 
 
 class JobsChanged(msgspec.Struct, frozen=True):
@@ -71,6 +76,9 @@ class JobsChanged(msgspec.Struct, frozen=True):
 async def failed(context: Context, call: RouteCall) -> FailedJobs:
     """Return the next failed jobs."""
     store = _store_of(call.query)
+    if call.query.ids_only:
+        ids = await _next_ids(context, store, call.query.after, IDS_AT_ONCE)
+        return FailedJobs([], ids[-1] if len(ids) == IDS_AT_ONCE else None, ids)
     ids = await _next_ids(context, store, call.query.after, ROWS + 1)
     reading = raw.perform_steps(context.client, store.describe(ids[:ROWS], _seconds(context)))
     rows = [
@@ -104,7 +112,10 @@ async def _change(context: Context, query: ChangeQuery, change: Callable[..., An
 
     if query.id:
         return JobsChanged(await count_changed(query.id), None)
-    ids = await _next_ids(context, store, query.after, CHANGED_AT_ONCE)
+    if query.ids:
+        ids = sorted(set(map(int, query.ids.split(","))))
+    else:
+        ids = await _next_ids(context, store, query.after, CHANGED_AT_ONCE)
     if not ids:
         return JobsChanged(0, None)
     count = await count_changed(*ids)

@@ -22,6 +22,7 @@ from raftcache.monitoring.health.observations import (
     latest_leader,
     state_of,
 )
+from raftcache.monitoring.health.tracker import PROCESS_STATES
 from raftcache.monitoring.health.verdict import assess
 from raftcache.status import Status, statuses_of
 
@@ -42,7 +43,6 @@ RECHECK_SECONDS: Final = 0.5
 VALID_SAMPLES: Final = 3
 """If this many samples in a row are missing, the page shows a gap."""
 
-_PROCESS_STATES: Final = {"ended": "down", "paused": "paused"}
 _log = logging.getLogger("raftcache.gateway")
 
 
@@ -125,7 +125,7 @@ class LastHour:
                 self._processes.on_event(event)
         self._processes.look(names, lambda: at_ms)
         states = self._processes.states
-        found = {name: _PROCESS_STATES.get(states[name].state, SILENT) for name in absent}
+        found = {name: PROCESS_STATES.get(states[name].state, SILENT) for name in absent}
         for node in self._context.nodes:
             if node.id in found and (failure := failure_of(node, states[node.id].state)):
                 found[node.id] = failure

@@ -17,7 +17,7 @@ from raftcache.common.text.names import GATEWAY
 from raftcache.gateway.settings import NodeAddress
 from raftcache.monitoring.health.observations import CRASHING, DAMAGED
 
-from .processes import ENDED
+from .processes import ENDED, UNKNOWN
 
 PAST_BYTES = 16 * 1024
 """How much of the end of a log is read first."""
@@ -34,13 +34,14 @@ def log_paths(nodes: Sequence[NodeAddress]) -> dict[str, Path]:
 
 def failure_of(node: NodeAddress, process: str) -> str:
     """Return the state of a node that does not answer, if the logs tell more than its process."""
-    if not node.log or process not in {ENDED.state, "running"}:
+    if not node.log or process in {"paused", UNKNOWN.state}:
         return ""
     paths = log_paths([node])
     folder = paths[node.id].parent.parent / "nodes" / node.id
-    if process == ENDED.state and is_still_damaged(paths[node.id], folder):
+    if process != "running" and is_still_damaged(paths[node.id], folder):
         return DAMAGED
-    return CRASHING if keeps_crashing(paths[SUPERVISOR], node.id) else ""
+    may_restart = process in {ENDED.state, "running"}
+    return CRASHING if may_restart and keeps_crashing(paths[SUPERVISOR], node.id) else ""
 
 
 class LogFollower:

@@ -1,10 +1,10 @@
 """Tells whether the processes of the nodes run, as the kernel of this host sees them."""
 
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from raftcache.common.formats.fault_file import injected_ending
 from raftcache.common.system.process_details import arguments_of, pids_in_session
 from raftcache.common.system.process_state import sample
 from raftcache.monitoring.narration.stream import time_of
@@ -17,7 +17,7 @@ class ProcessState(NamedTuple):
     """The state of a process, and its memory."""
 
     state: str
-    """running, paused, ended, stopped (on request), killed (by this gateway) or unknown."""
+    """running, paused, ended, stopped (on request), killed (by a command) or unknown."""
     memory_bytes: int
 
 
@@ -104,18 +104,6 @@ class ProcessWatch:
         elif event.get("kind") == "stopping":
             self._endings[node] = "stopped"
 
-    @contextmanager
-    def killing(self, nodes: Sequence[str]) -> Iterator[None]:
-        """Note that the block kills the processes of these nodes, unless it fails."""
-        alive = [name for name in nodes if self.states.get(name, UNKNOWN).state in _EXISTS]
-        self._endings.update(dict.fromkeys(alive, "killed"))
-        try:
-            yield
-        except Exception:
-            for node in alive:
-                self._endings.pop(node, None)
-            raise
-
     def look(self, nodes: Sequence[str], clock_ms: Callable[[], float]) -> list[ProcessChange]:
         """Read the present states, and return the changes.
 
@@ -162,6 +150,7 @@ class ProcessWatch:
         if found.state == "ended":
             if self._heard_ms.get(node, 0.0) > down_ms:
                 return ProcessState("running", 0)  # A new one, whose number is not known yet.
-            if node in self._endings:
-                return ProcessState(self._endings[node], 0)
+            if ending := self._endings.get(node) or injected_ending(node):
+                self._endings[node] = ending
+                return ProcessState(ending, 0)
         return found

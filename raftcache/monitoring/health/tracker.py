@@ -34,7 +34,7 @@ DECISIVE: Final = {
     "status": ("pid", "term", "role", "caught_up", "alarms", "trusted_keys"),
 }
 """The fields of regular events whose change can change the judgement."""
-_PROCESS_STATES: Final = {
+PROCESS_STATES: Final = {
     "ended": "down",
     "killed": "killed",
     "stopped": "stopped",
@@ -148,7 +148,7 @@ class _Cluster:
             return False
         if kind != "process":
             return node.add(event)
-        node.set_process(_PROCESS_STATES.get(event["state"], "running"), at_ms)
+        node.set_process(PROCESS_STATES.get(event["state"], "running"), at_ms)
         return True
 
     def _on_fault(self, event: Event, at_ms: float) -> None:
@@ -158,7 +158,7 @@ class _Cluster:
         if "processes" in fault:  # Other faults may keep a node down or paused.
             for name, state in fault["processes"].items():
                 if name in self.nodes:
-                    process = _PROCESS_STATES.get(state, "running")
+                    process = PROCESS_STATES.get(state, "running")
                     self.nodes[name].set_process(process, at_ms, fault["number"])
             return
         # Older recordings have only the action.
@@ -271,7 +271,7 @@ class HealthTracker:
         }
         for member in event["nodes"]:
             if member["process"] != "unknown":
-                state = member.get("failure") or _PROCESS_STATES.get(member["process"], "running")
+                state = member.get("failure") or PROCESS_STATES.get(member["process"], "running")
                 self._cluster.nodes[member["id"]].set_process(state, at_ms)
         self._began_ms = at_ms if self._began_ms is None else self._began_ms
 

@@ -28,13 +28,13 @@ from orchestrator.hosting.processes.ports import (
     reserve_ports,
 )
 from orchestrator.hosting.processes.process import (
-    RUN_ID_VARIABLE,
     command_line,
     processes_of_run,
     wait_gone,
     wait_paused,
 )
 from orchestrator.hosting.temporary import TemporaryCluster
+from raftcache.common.process.environment import RUN_ID_VARIABLE
 from raftcache.common.system.process_state import Process, identify, is_alive, sample, send
 
 RUN_ID = f"run-{os.getpid()}-of-this-module"  # tests run in several processes

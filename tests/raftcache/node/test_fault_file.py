@@ -6,8 +6,9 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from raftcache.common.formats.fault_file import FAULT_FILE
 from raftcache.node.fault_file import CHECK_MS, FaultFile
-from raftcache.protocol.fault_rules import FAULT_FILE, FaultRule, StoredRules
+from raftcache.protocol.fault_rules import FaultRule, StoredRules
 from raftcache.transport.fault_injection import LinkFaults
 
 CUT = FaultRule(peer="n2", direction="out", drop=1.0)

@@ -90,6 +90,22 @@ def test_many_jobs_have_pages_and_are_discarded_together(page: LivePage, cache: 
     assert (queue.stats().waiting, queue.stats().failed) == (1, 0)
 
 
+def test_a_job_that_fails_after_the_question_is_kept(page: LivePage, cache: Client) -> None:
+    queue = cache.queue("mail")
+    queue.put_many(["fails later", "has failed"])
+    later, earlier = cache.keys(b"queue/mail/" + JOBS)
+    cache.delete(earlier)
+    page.open_tab("Queues")
+
+    page.button("Discard all").click()
+    page.see("#confirm-text", "1 failed job of mail will be deleted")
+    cache.delete(later)
+    page.button("Discard").click()
+
+    page.see("#failed-jobs .result", "Discarded 1 job of mail.")
+    page.see("#failed-jobs li", "fails later")
+
+
 def test_a_page_without_the_token_only_reads_jobs(browser, page: LivePage, cache: Client) -> None:
     cache.queue("mail").put("job")
     cache.delete_range(b"queue/mail/" + JOBS)

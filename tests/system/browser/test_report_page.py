@@ -130,3 +130,16 @@ def test_a_lesson_shows_the_logs_and_explains_its_terms(
         wrong = tab.locator("#steps > .wrong").first
         assert wrong.locator(".entry", has_text="x=2").count() == 3
         assert wrong.locator(".entry.committed", has_text="x=2").count() == 1
+
+
+def test_long_lists_are_folded_to_their_worst_rows(browser, tmp_path: Path) -> None:
+    gaps = [*(Gap(at_ms, at_ms + 5) for at_ms in range(1_000, 2_000, 20)), Gap(2_100, 2_900)]
+    faults = [Fault(gap.from_ms, gap.to_ms, "kill n1") for gap in gaps]
+
+    with opened(browser, tmp_path, recorded([], gaps=gaps, faults=faults), 390) as tab:
+        for name in ("gaps", "faults"):
+            rows = tab.locator(f"#{name} li:visible")
+            assert rows.count() == 10
+            assert "for 800 ms" in rows.last.inner_text()
+            tab.locator(f"section:has(#{name})").get_by_text("Show all 51").click()
+            assert rows.count() == 51

@@ -332,3 +332,42 @@ def test_waiting_for_a_silent_node_does_not_postpone_the_next_poll(tab, timeout_
     }"""
 
     assert tab.evaluate(script, timeout_ms) == pause_ms
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("former", "verdict", "sentence"),
+    [
+        ("n1", "no leader", "The failover took 2"),
+        ("n2", "no leader", "The outage lasted 2"),
+        ("n1", "no quorum", "The outage lasted 2"),
+        ("n1", "down", "The outage lasted 2"),
+        (None, "no quorum", "This ended an outage."),
+    ],
+)
+def test_an_outage_is_not_called_a_failover(tab, former, verdict, sentence):
+    states = [("ok" if former else verdict, former), (verdict, None), ("no leader", None)]
+    events = [
+        {"t_ms": 1_000 * second, "kind": "health", "verdict": word, "leader": leader}
+        for second, (word, leader) in enumerate(states)
+    ]
+    script = """async (events) => {
+        const { Recording } = await import("./static/recording.js");
+        const { describeDuration } = await import("./static/feed.js");
+        const recording = new Recording();
+        recording.addAll(events);
+        return describeDuration({ node: "n2", began_ms: 2500, t_ms: 3000 }, recording);
+    }"""
+
+    assert tab.evaluate(script, events).startswith(sentence)
+
+
+@pytest.mark.slow
+def test_a_shortened_list_keeps_its_worst_entries_in_order(tab):
+    script = """async (items) => {
+        const { latestAndWorst } = await import("./static/shorten.js");
+        return latestAndWorst(items, 4, (item) => item);
+    }"""
+
+    assert tab.evaluate(script, [9, 1, 7, 2, 0, 3, 0, 4]) == [9, 7, 0, 3, 0, 4]
+    assert tab.evaluate(script, [0, 1, 2, 3, 4]) == [1, 2, 3, 4]

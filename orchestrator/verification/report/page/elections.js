@@ -57,4 +57,5 @@ function writeElections() {
     element("summary", `Requests and votes of the last ${milliseconds(election.won - election.began)}`, details);
     diagram(election, details);
   }
+  fold(parent, run.elections.map(({ began, won }) => Math.max(won - began, longestGap(began, won))), "after the longest interruptions");
 }

@@ -81,10 +81,14 @@ function writeFaults() {
   for (const text of run.skipped) element("li", text, byId("skipped"));
   for (const fault of run.faults) {
     const item = element("li", "", byId("faults"));
+    item.value = byId("faults").children.length;
     goTo(item, seconds(fault.from), fault.from, 200, Math.max(600, fault.to - fault.from + 600));
     item.append(` ${fault.text}${fault.to > fault.from ? `, for ${milliseconds(fault.to - fault.from)}` : ""}${aroundMark(fault)}`);
     for (const { at, text } of fault.course) element("p", `${seconds(at)}: ${text}`, item);
   }
+  const severityOf = ({ from, to, is_harmless }) => (is_harmless ? -1 : run.gaps.length ? longestGap(from, to) : to - from);
+  fold(byId("faults"), run.faults.map(severityOf), run.gaps.length ? "with the longest times without a write" : "longest");
+  fold(byId("skipped"), run.skipped.map(() => 0), "earliest skipped steps");
 }
 
 function writeGaps() {
@@ -94,6 +98,7 @@ function writeGaps() {
     goTo(item, seconds(gap.from), gap.from, 200, gap.to - gap.from + 600);
     item.append(` for ${milliseconds(gap.to - gap.from)}: ${gap.cause || "no fault was near"}`);
   }
+  fold(byId("gaps"), run.gaps.map((gap) => gap.to - gap.from), "longest");
 }
 
 function writeTerms() {

@@ -147,7 +147,7 @@ export class DataBrowser {
 
   async deleteFolder() {
     const { prefix, count: expected } = this;
-    const text = `All keys that begin with ${escaped(prefix)} will be deleted, at present ${count(expected)}. This can't be undone.`;
+    const text = `All keys that begin with ${escaped(prefix)} will be deleted: ${count(expected)} at present, and any that clients add meanwhile. This can't be undone.`;
     if (!(await this.page.confirm({ title: "Delete this folder?", text, action: "Delete" })) || this.page.refusal()) return;
     const say = (words, kind) => set(write(this.result, words), { class: `result ${kind}` });
     let deleted = 0;

@@ -3,10 +3,11 @@
 import { equal, escaped, fromJson } from "./bytes.js";
 import { errorText, nothing, Panel, queueText } from "./cache_panel.js";
 import { element, set, write } from "./dom.js";
-import { bytes, count } from "./format.js";
+import { bytes } from "./format.js";
 import { ask, Failure } from "./requests.js";
 import { button, counted } from "./widgets.js";
 
+const CHANGED_AT_ONCE = 100; // the limit of the gateway
 const DONE = { retry: "Retried", discard: "Discarded" };
 
 export class FailedJobs {
@@ -102,20 +103,23 @@ export class FailedJobs {
     for (const part of [this.all, list]) for (const action of part.querySelectorAll(".action")) action.disabled = this.isBusy || Boolean(refusal);
   }
 
-  /* Retries or discards a job of the queue that is shown; without an ID, all its failed jobs. */
+  /* Retries or discards a job of the queue that is shown; without an ID, all jobs that have failed so far. */
   async change(verb, id = 0) {
     const queue = this.shownQueue;
-    if (verb === "discard" && !(await this.confirm(queue, id))) return;
+    const prefix = fromJson(queue.prefix);
     const say = (text, tone) => set(write(this.result, text), { class: `result ${tone}` });
     let done = 0;
     const summary = () => `${DONE[verb]} ${counted(done, "job")} of ${queueText(queue)}`;
     this.isBusy = true;
     this.drawButtons();
     try {
-      for (let after = 0; after !== null;) {
-        const part = await ask(this.page.access, "POST", `browser/${verb}-jobs`, { query: { prefix: fromJson(queue.prefix), id, after } });
+      let ids = id ? [id] : await this.failedIds(prefix);
+      if (verb === "discard" && ids.length && !(await this.confirm(queue, id, ids.length))) return;
+      while (ids.length) {
+        const sent = ids.slice(0, CHANGED_AT_ONCE);
+        const part = await ask(this.page.access, "POST", `browser/${verb}-jobs`, { query: { prefix, ids: sent.join(",") } });
         done += part.jobs;
-        after = part.next;
+        ids = ids.filter((other) => other > (part.next ?? sent.at(-1)));
         say(`${summary()} so far…`, "");
       }
       if (id && !done) say(`Job ${id} is no longer among the failed jobs.`, "warn");
@@ -130,8 +134,18 @@ export class FailedJobs {
     }
   }
 
-  async confirm(queue, id) {
-    const which = id ? `Job ${id} of ${queueText(queue)} will be deleted` : `All failed jobs of ${queueText(queue)} will be deleted, at present ${count(queue.failed)}`;
+  async failedIds(prefix) {
+    const ids = [];
+    for (let after = 0; after !== null;) {
+      const part = await ask(this.page.access, "GET", "browser/failed-jobs", { query: { prefix, after, ids_only: true } });
+      ids.push(...part.ids);
+      after = part.next;
+    }
+    return ids;
+  }
+
+  async confirm(queue, id, total) {
+    const which = `${id ? `Job ${id}` : counted(total, "failed job")} of ${queueText(queue)} will be deleted`;
     const question = { title: id ? "Discard this job?" : "Discard all failed jobs?", text: `${which}. This can't be undone.`, action: "Discard" };
     return (await this.page.confirm(question)) && !this.page.refusal();
   }

@@ -3,11 +3,13 @@
 import { element, reconcile, write } from "./dom.js";
 import { elapsed } from "./format.js";
 import { countUntil } from "./search.js";
+import { latestAndWorst } from "./shorten.js";
 import { icon } from "./signs.js";
 
 const SHOWN = 60;
 const SAME_CRASH_MS = 2000;
 const SAME_INCIDENT_MS = 12000; // the gateway logs some changes of alarms only after two samples
+const UNKNOWN_CAUSE = /killed, or ha(s|ve) crashed$/; // the log of supervisord tells more
 const STEP_SECONDS = 2;
 const MARGIN_MS = 2;
 /* The messages whose ways a replay shows in full, and the end at which the winner is. */
@@ -17,6 +19,7 @@ export class Feed {
   constructor(list, page) {
     this.list = list;
     this.page = page;
+    this.severities = new WeakMap();
   }
 
   /* Draws the last events up to a time. A replay keeps all in place, with the button that began it, and
@@ -24,13 +27,21 @@ export class Feed {
   draw(t) {
     const { recording, player } = this.page;
     const until = player.script ? Infinity : t;
-    const live = recording.feed.slice(0, countUntil(recording.feed, until)).slice(-SHOWN);
     const logged = recording.incidents.filter((incident) => incident.t_ms <= until);
+    const live = latestAndWorst(recording.feed.slice(0, countUntil(recording.feed, until)), SHOWN, (event) => this.severityOf(event))
+      .filter((event) => !(UNKNOWN_CAUSE.test(event.text) && isDescribed(event, logged)));
     const events = [...live, ...logged.filter((incident) => !isDescribed(incident, live))].sort((a, b) => a.t_ms - b.t_ms).reverse();
     reconcile(this.list, new Map(events.map((event) => [event, event])), (event) => this.item(event), (item, event) => {
       write(item.querySelector("time"), recording.clockWithDate(event.t_ms));
       item.classList.toggle("later", event.t_ms > t);
     });
+  }
+
+  /* The longest times without a leader are the worst events, and faults follow them. */
+  severityOf(event) {
+    if (event.kind !== "election") return event.is_fault ? 1 : 0;
+    if (!this.severities.has(event)) this.severities.set(event, event.t_ms - (this.page.recording.beforeElection(event).lost_ms ?? event.began_ms));
+    return this.severities.get(event);
   }
 
   item(event) {
@@ -55,15 +66,18 @@ export class Feed {
   }
 }
 
-/* Tells whether live events already describe an incident from the log files. */
-function isDescribed({ t_ms, what, nodes }, live) {
-  const near = live.filter((event) => event.what === what && Math.abs(event.t_ms - t_ms) < (what === "down" ? SAME_CRASH_MS : SAME_INCIDENT_MS));
+/* Tells whether the other source, live events or log files, has the same incident. */
+function isDescribed({ t_ms, what, nodes }, others) {
+  const near = others.filter((event) => event.what === what && Math.abs(event.t_ms - t_ms) < (what === "down" ? SAME_CRASH_MS : SAME_INCIDENT_MS));
   return nodes.every((name) => near.some((event) => event.nodes.includes(name)));
 }
 
-/* A failover lasts from the loss of a leader, so it includes the time that the others need to notice that. */
+/* A failover lasts from the loss of a leader, so it includes the time that the others need to notice that.
+   If the majority was lost, or the same leader returned, no node could take over: that is an outage. */
 export function describeDuration(election, recording) {
-  const lost_ms = recording.leaderLost(election);
+  const { lost_ms, leader, lostQuorum } = recording.beforeElection(election);
+  if (lostQuorum && lost_ms === null) return "This ended an outage.";
+  if (lost_ms !== null && (lostQuorum || leader === election.node)) return `The outage lasted ${elapsed(election.t_ms - lost_ms)}.`;
   return `The ${lost_ms === null ? "election" : "failover"} took ${elapsed(election.t_ms - (lost_ms ?? election.began_ms))}.`;
 }
 

@@ -77,6 +77,7 @@ export class LockList {
     const wanted = this.filter.value.toLowerCase();
     const found = this.queues.filter(({ namespace, name, contenders }) =>
       [namespace + name, ...contenders.map((contender) => contender.label)].some((text) => text.toLowerCase().includes(wanted)));
+    if (found.length > QUEUES_SHOWN) found.sort((a, b) => b.contenders.length - a.contenders.length);
     const shown = found.slice(0, QUEUES_SHOWN);
     const state = JSON.stringify(shown.map((queue) => ({ ...queue, held: "" })));
     if (state !== this.drawn) this.body.replaceChildren(...shown.map(row));
@@ -86,7 +87,7 @@ export class LockList {
     this.empty.hidden = shown.length > 0;
     write(this.empty, wanted ? "There are no such locks." : 'Nobody holds a lock. A program takes one with cache.lock("name").');
     const notes = [
-      shown.length && `${counted(found.length, "name")} in use${shown.length < found.length ? `; the first ${count(shown.length)} are shown` : ""}.`,
+      shown.length && `${counted(found.length, "name")} in use${shown.length < found.length ? `; the ${count(shown.length)} with the most waiters are shown` : ""}.`,
       this.more && "There are more than can be read at once.",
       shown.some((queue) => queue.held.startsWith("up to")) && "“Up to” includes the time for which the holder may have waited.",
       shown.some((queue) => queue.kind === "semaphore") && "Only the clients of a semaphore know how many places it has, so its next clients may be holders, too.",

@@ -1,12 +1,15 @@
 /* The logs of all nodes, in the order of their times. */
 
 import { element, reconcile, write } from "./dom.js";
+import { latestAndWorst } from "./shorten.js";
 
 const SHOWN = 300;
 const TONES = { WARNING: "warn", ERROR: "bad", CRITICAL: "bad" };
 const LINE = /^(?:(DEBUG|INFO|WARNING|ERROR|CRITICAL) )?(?:\S+#\d+@(\d+) )?(.*)$/s;
 const WORDS = new Map([["True", "yes"], ["False", "no"], ["None", "none"]]);
 const ELSEWHERE = "The nodes run on other hosts, and their logs stay there. Read them on each host, for example with journalctl.";
+
+const severityOf = ({ line }) => Object.keys(TONES).findIndex((level) => line.startsWith(level)) + 1;
 
 export class LogLines {
   constructor(place, page) {
@@ -29,14 +32,10 @@ export class LogLines {
   draw(t) {
     const { recording } = this.page;
     const words = this.filter.value.toLowerCase().split(/\s+/).filter(Boolean);
-    const found = [];
-    for (let n = recording.logs.length - 1; n >= 0 && found.length < SHOWN; n -= 1) {
-      const event = recording.logs[n];
-      const text = `${event.node} ${event.line}`.toLowerCase();
-      if (event.t_ms <= t && words.every((word) => text.includes(word))) found.push(event);
-    }
+    const matches = ({ t_ms, node, line }) => t_ms <= t && words.every((word) => `${node} ${line}`.toLowerCase().includes(word));
+    const found = latestAndWorst(recording.logs.filter(matches), SHOWN, severityOf);
     const isAtEnd = this.list.scrollTop + this.list.clientHeight > this.list.scrollHeight - 40;
-    reconcile(this.body, new Map(found.reverse().map((event) => [event, event])), (event) => this.row(event), (row, event) => {
+    reconcile(this.body, new Map(found.map((event) => [event, event])), (event) => this.row(event), (row, event) => {
       write(row.cells[0].firstChild, recording.clock(event.t_ms));
     });
     this.empty.hidden = found.length > 0;

@@ -184,14 +184,16 @@ export class Recording {
     return found;
   }
 
-  /* Returns since when there was no leader before an election; null if the loss of the last one was
-     not recorded, or was noticed only when the election had begun. */
-  leaderLost({ t_ms, began_ms }) {
+  /* Returns the last leader before an election, whether the quorum was lost since, and when that leader was
+     lost: null if that was not recorded, or was noticed only when the election had begun. */
+  beforeElection({ t_ms, began_ms }) {
     const periods = this.periods().filter((period) => period.from < t_ms);
     const last = periods.findLastIndex((period) => period.leader !== null);
     const without = periods.slice(last + 1);
     const isKnown = last >= 0 && without.every((period, n) => period.verdict !== "unknown" && period.from === periods[last + n].to);
-    return isKnown && without[0]?.from <= began_ms + 1 && !this.isSampled(without[0].from) ? without[0].from : null;
+    const isExact = isKnown && without[0]?.from <= began_ms + 1 && !this.isSampled(without[0].from);
+    const lostQuorum = without.some(({ verdict }) => ["no quorum", "down"].includes(verdict));
+    return { leader: periods[last]?.leader, lostQuorum, lost_ms: isExact ? without[0].from : null };
   }
 
   /* Returns the next or previous event of the feed, seen from a time. */

@@ -165,3 +165,10 @@ def test_frequent_alarms_are_bounded_and_do_not_displace_a_crash(logs):
     write(logs / "n1.log", *[f"INFO {text}" for text in start_and_end("slow_disk")] * 1_000)
 
     assert len(listed(logs)) == KEPT_MAX + 1
+
+
+def test_frequent_kills_do_not_displace_a_crash_in_the_same_log(logs):
+    kill = "WARN stopped: n1 (terminated by SIGKILL)"
+    write(logs / "supervisord.log", CRASH, *[SPAWN, kill] * KEPT_MAX)
+
+    assert listed(logs)[0] == "n1 has crashed (terminated by SIGSEGV)"

@@ -87,3 +87,15 @@ def test_only_failed_jobs_are_changed(running, mail, monkeypatch, action, waitin
 )
 def test_other_prefixes_and_ids_are_refused(running, query):
     assert running.ask("POST", f"/api/v1/browser/discard-jobs{query}").status == 400
+
+
+def test_jobs_are_listed_and_discarded_by_their_ids(running, mail, monkeypatch):
+    monkeypatch.setattr(jobs, "IDS_AT_ONCE", 2)
+
+    assert browse(running, "POST", "discard-jobs?ids=4,2,2,6") == {"jobs": 2, "next": None}
+    pages = [browse(running, "GET", f"failed-jobs?ids_only=true&after={after}") for after in (0, 3)]
+    assert [(page["ids"], page["next"]) for page in pages] == [([1, 3], 3), ([5], None)]
+    for ids in ("", "1,", "x", ",".join("1" * (jobs.CHANGED_AT_ONCE + 1))):
+        path = f"/api/v1/browser/discard-jobs?prefix=queue/mail/&ids={ids}"
+        assert running.ask("POST", path).status == 400
+    assert mail.stats() == QueueStats(1, 0, 3)

@@ -52,13 +52,13 @@ def test_the_state_of_a_node_follows_its_processes(monkeypatch):
     assert changes(100, 8, "ended") == [("ended", 90, 100)]
     assert watch.states["n2"].state == "unknown"
     assert changes(110, 9, "running", event("status", 105, pid=9)) == [("running", 100, 110)]
-    with watch.killing(["n1"]):
-        assert changes(120, 9, "running") == []
+    monkeypatch.setattr(processes, "injected_ending", lambda _: "killed")
+    assert changes(120, 9, "running") == []
     assert changes(130, 9, "ended") == [("killed", 120, 130)]
+    monkeypatch.setattr(processes, "injected_ending", lambda _: "")
+    assert changes(132, 9, "ended") == []
     assert changes(140, 10, "running", event("status", 135, pid=10)) == [("running", 130, 140)]
     assert changes(145, 10, "running") == []
-    with pytest.raises(TimeoutError), watch.killing(["n1"]):
-        raise TimeoutError
     assert changes(150, 10, "ended") == [("ended", 145, 150)]
 
 
