@@ -14,6 +14,7 @@ from ..hosting.config.spec import PASSWORD_VARIABLE, Spec
 from ..hosting.folder.authentication import owner_key_file
 from ..hosting.folder.paths import Paths
 from ..hosting.folder.state import ClusterState
+from ..hosting.lifecycle.differences import up_command
 from ..hosting.supervision.gateway import load_token, owner_token
 from .console import Console
 
@@ -42,6 +43,8 @@ def print_connection_hints(
     elif page:
         placeholder = "#token=TOKEN" if has_tokens and not token else ""
         console.say(f"open    {page}{placeholder}   shows and controls the cluster")
+    else:
+        console.say(f"page    {_how_to_get_page(paths, state)}")
     if has_tokens:
         console.say(f"tokens  {from_here(paths.tokens)}   {_use_of_tokens(state)}")
     console.say(f"try     {PROGRAM} set greeting hello && {PROGRAM} get greeting")
@@ -55,6 +58,11 @@ def print_connection_hints(
         "tokens": str(paths.tokens) if has_tokens else None,
         "page": page or None,
     }
+
+
+def _how_to_get_page(paths: Paths, state: ClusterState) -> str:
+    setting = "`http: auto` to `gateway` in" if state.redis else "`gateway: {http: auto}` to"
+    return f"none; add {setting} {paths.file_name}, then:  {up_command(state)}"
 
 
 def _use_of_tokens(state: ClusterState) -> str:

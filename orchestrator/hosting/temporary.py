@@ -8,6 +8,7 @@ SIGTERM and SIGHUP leave the block like an exception, and are ignored during the
 SIGKILL, this module runs as a program in a second process, and cleans up.
 """
 
+import json
 import shutil
 import sys
 import tempfile
@@ -20,6 +21,7 @@ from typing import Self
 
 from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.discovery import ENDPOINTS_VARIABLE
+from raftcache.common.formats.redis_databases import job_databases_of
 
 from ..admin.cluster import NodeRecord
 from ..errors import (
@@ -49,6 +51,8 @@ CLIENTS = 500
 """Maximum client connections per node: few, so that any limit of file descriptors suffices."""
 ATTEMPTS = 3
 """How many ranges of ports a start tries, if other programs take ports meanwhile."""
+JOB_SETTINGS = {"never_evict": [15], "max_job_percent": 50}
+"""The job database of the shipped cluster.yaml, for the section `cache`."""
 _PORT_FAILURES = (PortInUse, RefusedToStart, EndedAtStart)
 """How a start can fail if another program has taken a port."""
 _CHAOS = "chaos: {enabled: true}\n"
@@ -83,6 +87,7 @@ class TemporaryCluster(CleanupStack):
         self.folder = Path(tempfile.mkdtemp(prefix=prefix))
         """The folder with cluster.yaml, logs and data."""
         self._size = nodes
+        self._gateway_variables: dict[str, str] = {}
         self._settings = _settings(nodes, clients, shape)
         try:
             self._claim = _write_file(self.folder, nodes, self._settings)
@@ -104,6 +109,7 @@ class TemporaryCluster(CleanupStack):
             ENDPOINTS_VARIABLE: ",".join(self.endpoints.values()),
             KEY_VARIABLE: "",
             FILE_VARIABLE: str(self.folder / FILE_NAME),
+            **self._gateway_variables,
         }
 
     def events_up_to(self, last_node: int) -> list[str]:
@@ -162,6 +168,18 @@ class TemporaryCluster(CleanupStack):
                 return start()
         return start()
 
+    def serve_jobs(self) -> str:
+        """Return the gateway's URL with the highest job database; empty if there is none."""
+        databases = job_databases_of(read_spec(self.folder / FILE_NAME).spec.never_evict)
+        return f"{self.serve_redis()}/{databases[-1]}" if databases else ""
+
+    def export_gateway(self) -> None:
+        """Start the Redis gateway, and add its URLs to :attr:`environment`."""
+        self._gateway_variables = {
+            "RAFTCACHE_REDIS_URL": self.serve_redis(),
+            "RAFTCACHE_JOB_URL": self.serve_jobs(),
+        }
+
     def _free_redis_address(self) -> str:
         """Return the usual address, or a later one if another program has taken its port."""
         host, base = self._claim.host, self._claim.base
@@ -213,6 +231,12 @@ class TemporaryCluster(CleanupStack):
 
     def _first_nodes(self, count: int) -> list[NodeRecord]:
         return first_nodes(self._claim.host, self._claim.base, count)
+
+
+def with_job_database(shape: str) -> str:
+    """Replace the section `cache`, which a scenario only has for its own load."""
+    others = [line for line in shape.splitlines(keepends=True) if not line.startswith("cache:")]
+    return f"{''.join(others)}cache: {json.dumps(JOB_SETTINGS)}\n"
 
 
 def _settings(nodes: int, clients: int, shape: str) -> str:

@@ -16,15 +16,12 @@ from typing import Any, Self, TypeVar, Unpack, overload
 
 from raftcache.client import Client, RequestError
 from raftcache.client.client_base import BytesOptions, CodecOptions
-from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.monitoring.health.diagnosis import Obstacle
 
 from ..admin.observe.failover import Failover
 from ..admin.observe.view import ClusterView
 from ..admin.selectors import depending_on_leader, lacks_leader
 from ..errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain, UsageError
-from ..hosting.config import FILE_NAME
-from ..hosting.config.cluster_file import read_spec
 from ..hosting.folder.logs import last_lines
 from ..hosting.lifecycle.link_control import LinkChange
 from ..hosting.temporary import TemporaryCluster
@@ -103,13 +100,13 @@ class RaftCluster:
         Raises:
             UsageError: that setting lists no database.
         """
-        databases = job_databases_of(read_spec(self.folder / FILE_NAME).spec.never_evict)
-        if not databases:
+        url = self._site.serve_jobs()
+        if not url:
             raise UsageError(
                 "raft_cluster.job_url: this cluster has no job database: "
                 "add 15 to cache.never_evict in the settings of the test"
             )
-        return f"{self.redis_url}/{databases[-1]}"
+        return url
 
     def endpoint(self, node: str) -> str:
         """Return the client endpoint of a node."""

@@ -14,7 +14,7 @@ import msgspec
 from raftcache.client import RequestError
 
 from ..errors import OrchestratorError, UsageError
-from ..hosting.temporary import CLIENTS, TemporaryCluster
+from ..hosting.temporary import CLIENTS, JOB_SETTINGS, TemporaryCluster
 from .cluster import RaftCluster
 from .current import Current
 
@@ -23,8 +23,6 @@ DURABILITIES = ("os", "memory", "fsync")
 _OPTIONS = ("nodes", "durability", "fresh", "settings")
 _OURS = ("cluster", "nodes", "base_port", "authentication", "chaos", "gateway")
 """Settings of cluster.yaml that the fixture sets."""
-_JOB_SETTINGS = {"never_evict": [15], "max_job_percent": 50}
-"""The job database of the shipped cluster.yaml, for tests that don't set ``never_evict``."""
 
 
 class Shape(msgspec.Struct, frozen=True):
@@ -87,7 +85,7 @@ def _settings(shape: Shape, settings: Any) -> str:
     asked = {**settings, "storage": storage}
     cache = settings.get("cache") or {}
     if isinstance(cache, Mapping) and "never_evict" not in cache:
-        asked["cache"] = {**_JOB_SETTINGS, **cache}
+        asked["cache"] = {**JOB_SETTINGS, **cache}
     for name, value in settings.items():
         names = list(value) if isinstance(value, Mapping) else []
         if name == "gateway" and names == ["large_transactions"]:

@@ -1,4 +1,4 @@
-"""`init`, `check` and `schema`: write and check a cluster.yaml. `check` also takes histories."""
+"""`init`, `check` and `schema`: write a cluster.yaml, and check it, a scenario or a history."""
 
 import json
 from pathlib import Path
@@ -16,6 +16,8 @@ from ...hosting.config.characters import encoding_of
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.example import example
 from ...hosting.config.schema import schema
+from ...hosting.config.validation import parse_file, read_file
+from ...hosting.config.yaml_tree import Mapping
 from ...hosting.folder.paths import describe_non_file
 from ..command import CommandCall, argument, command, switch
 
@@ -23,10 +25,11 @@ HEAD_BYTES = 4_096
 _LOG = b"RAFTCWAL"
 _SNAPSHOT = b"RAFTCSNP"
 _IDENTITY = (b'"node_id"', b'"cluster_id"')
+_SCENARIO_SETTINGS = {"steps", "duration", "load", "expect"}
 
 
-def recognise(path: Path) -> Literal["spec", "history"]:
-    """Return whether a file is a cluster.yaml or a recorded history.
+def recognise(path: Path) -> Literal["spec", "scenario", "history"]:
+    """Return whether a file is a cluster.yaml, a scenario or a recorded history.
 
     Raises:
         BadConfiguration: the file is a snapshot, belongs to a node, or is not text. The message
@@ -56,7 +59,11 @@ def recognise(path: Path) -> Literal["spec", "history"]:
             hint=f"{PROGRAM_NAME} check   without a file checks the cluster.yaml of this folder",
         )
     first, _, _ = head.partition(b"\n")
-    return "history" if first.startswith(b"{") and b'"history"' in first else "spec"
+    if first.startswith(b"{") and b'"history"' in first:
+        return "history"
+    tree = None if path.name == FILE_NAME else parse_file(read_file(path), path.name)
+    is_scenario = isinstance(tree, Mapping) and not _SCENARIO_SETTINGS.isdisjoint(tree.items)
+    return "scenario" if is_scenario else "spec"
 
 
 @command(
@@ -65,7 +72,7 @@ def recognise(path: Path) -> Literal["spec", "history"]:
     )
 )
 def run_check(call: CommandCall) -> int:
-    """Check a cluster.yaml without starting anything.
+    """Check a cluster.yaml or a scenario without starting anything.
 
     Every problem is printed with its line and column; exit code 78 if there is any. For a recorded
     history of operations, check instead whether it is linearizable; exit code 1 if it is not.
@@ -78,13 +85,20 @@ def run_check(call: CommandCall) -> int:
     if call.options.what:
         path = Path(call.options.what)
         if not path.is_file():
+            from ...verification.chaos.scenario import find, shipped
+
+            if call.options.what in shipped():
+                return _check_scenario(call, find(call.options.what))
             raise BadConfiguration(f"{path}: {describe_non_file(path)}")
     else:
         found = call.paths.file
         if found is None:
             raise NoCluster("there is no cluster.yaml here", hint=f"{PROGRAM_NAME} check FILE")
         path = found
-    if recognise(path) == "history":
+    kind = recognise(path)
+    if kind == "scenario" and call.options.what:  # Otherwise `up` would read this file.
+        return _check_scenario(call, path)
+    if kind == "history":
         return _check_history(call, path)
     reading = read_spec(path)
     for warning in reading.warnings:
@@ -95,6 +109,23 @@ def run_check(call: CommandCall) -> int:
     call.console.say(f"{path.name} is valid: {what}")
     call.console.document(
         file=str(path), warnings=reading.warnings, spec=msgspec.structs.asdict(spec)
+    )
+    return EXIT_OK
+
+
+def _check_scenario(call: CommandCall, path: Path) -> int:
+    from ...verification.chaos.parser import read_scenario
+
+    scenario = read_scenario(path)
+    steps, seconds = len(scenario.steps), scenario.duration_ms / 1_000
+    what = f"{counted(steps, 'step')} on {counted(scenario.nodes, 'node')} in {seconds:g} s"
+    call.console.say(f"{path.name} is valid: scenario {scenario.name}, {what}")
+    call.console.document(
+        file=str(path),
+        scenario=scenario.name,
+        nodes=scenario.nodes,
+        steps=steps,
+        duration_s=seconds,
     )
     return EXIT_OK
 

@@ -29,7 +29,7 @@ from ...hosting.folder.authentication import owner_key_file
 from ...hosting.folder.state import load_existing
 from ...hosting.processes.job import Job, NotExecutable
 from ...hosting.supervision.supervisor import Supervisor
-from ..command import CommandCall, argument, command, number
+from ..command import CommandCall, argument, command, number, switch
 from ..console import Console
 
 if TYPE_CHECKING:
@@ -54,6 +54,9 @@ class NoSuchCommand(OrchestratorError):  # noqa: N818 - named for the fact
         "--nodes", type=number(1, NODES_MAX), metavar="N", help="number of nodes (default: 3)"
     ),
     argument("--chaos", metavar="FILE|NAME", help="inject the faults of this scenario meanwhile"),
+    switch(
+        "--gateway", help="start a Redis gateway, and set RAFTCACHE_REDIS_URL and RAFTCACHE_JOB_URL"
+    ),
     argument("command", nargs="*", metavar="CMD", help="command and its arguments, after --"),
 )
 def run_run(call: CommandCall) -> int:
@@ -72,8 +75,9 @@ def run_run(call: CommandCall) -> int:
         bin/cluster run --nodes 5 -- ./my-service --check
         bin/cluster run --chaos leader-killed-over-and-over -- ./my-service
         bin/cluster run -- sh -c 'echo $RAFTCACHE_ENDPOINTS'
+        bin/cluster run --gateway -- npm test
     """
-    from ...hosting.temporary import NODES, TemporaryCluster
+    from ...hosting.temporary import NODES, TemporaryCluster, with_job_database
     from ..temporary_warning import warn_of_open_temporary_cluster
 
     console = call.console
@@ -84,6 +88,8 @@ def run_run(call: CommandCall) -> int:
     scenario = _scenario(call)
     size = scenario.nodes if scenario else call.options.nodes or NODES
     shape = scenario.shape if scenario else ""
+    if call.options.gateway:
+        shape = with_job_database(shape)
     warn_of_open_temporary_cluster(call)
     began = time.monotonic()
     chaos: dict[str, Any] = {"report": None}
@@ -92,6 +98,9 @@ def run_run(call: CommandCall) -> int:
         _start(console, site, scenario) as faults,
     ):
         nodes = f"{counted(size, 'node')} {'is' if size == 1 else 'are'}"
+        if call.options.gateway:
+            site.export_gateway()
+            nodes = f"{counted(size, 'node')} and a Redis gateway are"
         console.note(f"{nodes} up for {shlex.join(command)[:60]}")
         # The fence of an outer `lock` belongs to another cluster, which would refuse it.
         environment = {**site.environment, FENCE_KEY: None, FENCE_CREATE_REV: None}

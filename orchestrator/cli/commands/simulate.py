@@ -364,6 +364,7 @@ def _say_verdict(console: Console, tally: Tally, *, interrupted: bool) -> None:
     )
     failed = sorted([outcome.seed for outcome in tally.failed] + [lost.seed for lost in tally.lost])
     verdict = f"FAILED: {len(failed)}, seeds {', '.join(map(str, failed[:10]))}"
+    verdict += " and more" if failed[10:] else ""
     console.say(console.paint("all guarantees were kept" if tally.ok else verdict, "bold"))
 
 

@@ -99,7 +99,7 @@ def compare(
         found.append(_difference(GATEWAY, build, build, gateway.NOT_SERVING, wanted))
     elif served.state == "ready" or served.build:
         found.append(_difference(GATEWAY, served.build, build, served.settings, wanted))
-    command = f"{PROGRAM} up" + (f" --slow {state.slow}" if state.slow > 1 else "")
+    command = up_command(state)
     package = None if state.supervisor is None else Supervisor(paths).package(state.supervisor)
     if (
         package is not None
@@ -120,6 +120,11 @@ def compare(
         [msgspec.structs.replace(difference, command=command) for difference in outdated],
         problem,
     )
+
+
+def up_command(state: ClusterState) -> str:
+    """Return the `up` that applies cluster.yaml and keeps the slow motion."""
+    return f"{PROGRAM} up" + (f" --slow {state.slow}" if state.slow > 1 else "")
 
 
 def _difference(

@@ -87,6 +87,8 @@ def test_a_rolling_restart_applies_the_file_and_restarts_the_gateway_only_if_it_
     assert differences(shell) == {"gateway": (["gateway.http"], f"{UP} --slow 2")}
     shell.document("restart", "--rolling")
     assert (differences(shell), "gateway" in shell.pids()) == ({}, False)
+    advice = f"page    none; add `gateway: {{http: auto}}` to cluster.yaml, then:  {UP} --slow 2"
+    assert advice in shell("up", "--slow", "2")[1].splitlines()
 
 
 def test_changed_settings_close_no_redis_connection(shell):

@@ -176,7 +176,7 @@ def print_clients(console: Console, report: Clients, limit: int) -> None:
 
 def _session_rows(session: ClientSession) -> list[list[str]]:
     lines = []
-    for place in session.locks:
+    for place in sorted(session.locks, key=lambda place: place.position != 1):  # held locks first
         name = f"{place.kind} {_text(place.name)}{_namespace(place.namespace)}"
         if place.position == 1:
             lines.append(f"holds {name}")

@@ -176,7 +176,7 @@ class Screen(msgspec.Struct, kw_only=True):
         return [Part(line, "warning") for line in lines]
 
     def _nodes(self, width: int, height: int) -> list[Part]:
-        """Return the table. If it is too long, return the part around the chosen node."""
+        """Return the table. If it is too long, keep the chosen node and the worst nodes."""
         nodes = self.health.nodes
         heads = ("node", "state", "role", "term", "behind", "ops/s", "p99", "CPU", "memory")
         rows = [heads, *(self._row(node) for node in nodes)]
@@ -201,10 +201,8 @@ class Screen(msgspec.Struct, kw_only=True):
         ]
         if len(parts) >= height:
             count = height - 2
-            chosen = next((place for place, part in enumerate(parts) if part.is_chosen), 0)
-            first = max(0, min(chosen - count // 2, len(parts) - count))
             more = Part(f"  {len(parts) - count} more nodes: ↑ ↓", "dim")
-            parts = [*parts[first : first + count], more]
+            parts = [*_most_urgent(parts, count), more]
         return [Part(f"  {head}", "dim"), *parts]
 
     def _row(self, node: NodeHealth) -> tuple[str, ...]:
@@ -230,6 +228,18 @@ def _resources(cpu_percent: float | None, memory_bytes: int | None) -> tuple[str
         "-" if cpu_percent is None else f"{cpu_percent:.0f}%",
         "-" if memory_bytes is None else format_size(memory_bytes),
     )
+
+
+def _most_urgent(rows: list[Part], count: int) -> list[Part]:
+    """Return the chosen row, the rows with problems, and then the rows around the chosen row."""
+    chosen = next((place for place, row in enumerate(rows) if row.is_chosen), 0)
+
+    def rank(place: int) -> tuple[int, ...]:
+        row = rows[place]
+        return not row.is_chosen, row.style != "bad", row.style != "warning", abs(place - chosen)
+
+    kept = sorted(range(len(rows)), key=rank)[:count]
+    return [rows[place] for place in sorted(kept)]
 
 
 def _style(node: NodeHealth) -> str:

@@ -102,6 +102,13 @@ def test_a_long_table_shows_the_chosen_node_and_leaves_room_for_events(chosen):
     assert "event 99" in lines
 
 
+def test_a_long_table_keeps_the_nodes_with_problems():
+    lines = shown(judged(25, n24="killed", n17="paused"), chosen="n1")
+
+    rows = [line.split()[:2] for line in lines]
+    assert rows.index([">", "n1"]) < rows.index(["n17", "paused"]) < rows.index(["n24", "killed"])
+
+
 @pytest.mark.parametrize("height", [24, 50])
 def test_the_screen_shows_queues_locks_hot_keys_and_the_scale_of_the_load(height):
     lines = [" ".join(line.split()) for line in shown(judged(3), height=height, usage=USAGE)]

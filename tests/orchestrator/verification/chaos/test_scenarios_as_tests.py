@@ -1,6 +1,7 @@
 """Expectations, steps that run commands, and faults of clients' links."""
 
 import os
+import sys
 from pathlib import Path
 
 import pytest
@@ -227,3 +228,24 @@ def test_run_exits_with_1_if_an_expectation_is_missed(shell: Shell) -> None:
     (log,) = (shell.folder / "runs").glob("*/logs/commands.log")
     assert f"output  {log.relative_to(shell.folder)}\n" in err
     assert log.read_text().splitlines()[1:] == [str(line) for line in range(1, 31)]
+
+
+@pytest.mark.processes
+def test_run_gives_the_command_and_the_steps_a_gateway(shell: Shell) -> None:
+    (shell.folder / "jobs.yaml").write_text(
+        "load: {work_queue: 1MiB}\n"  # The small cache of this load has no job database.
+        "steps: [{at: 0s, run: 'echo $RAFTCACHE_JOB_URL > new; mv new url'}]\n"
+    )
+    (shell.folder / "service.py").write_text(
+        "import os, redis\n"
+        "for name in 'RAFTCACHE_REDIS_URL', 'RAFTCACHE_JOB_URL':\n"
+        "    assert redis.from_url(os.environ[name]).incr('count') == 1\n"
+    )
+    script = f"until [ -e url ]; do sleep 0.1; done; {sys.executable} service.py"
+
+    code, _, err = shell(
+        "run", "--nodes", "1", "--gateway", "--chaos", "jobs.yaml", "--", "sh", "-c", script
+    )
+
+    assert code == 0, err
+    assert (shell.folder / "url").read_text().endswith("/15\n")
