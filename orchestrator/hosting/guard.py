@@ -3,6 +3,7 @@
 - The cluster is the one that the user has named. Each load of the state checks that.
 - A process or a folder that can't be inspected is unknown, not absent.
 - A planned stop ends no node whose memory has the only copy of the data.
+- A scenario ends no node on whose memory the data depends.
 - Without ``--wipe``, a file is deleted only if it has the id of the cluster that was given up.
 
 The caller holds the lock, and checks after its last question or wait.
@@ -17,11 +18,12 @@ from raftcache.storage.identity import IDENTITY_NAME
 from ..display import from_here, shell_word
 from ..errors import BadConfiguration
 from ..progress import polling
+from .access import observe_once
 from .folder.data_folders import cluster_id_in, files_below, is_in_use, node_folders, stored_files
 from .folder.own_file import require_own_file
 from .folder.paths import Paths, access_denied
-from .folder.state import ClusterState, load_if_intact
-from .last_copy import LastCopies
+from .folder.state import MEMORY, ClusterState, load_if_intact
+from .last_copy import LastCopies, OnlyCopy
 from .processes.process import Extension, processes_of_run
 from .processes.runs import HiddenRun
 from .supervision.supervisor import Supervisor
@@ -94,6 +96,21 @@ def require_stoppable(
     copies = LastCopies(paths, state, names, notify)
     copies.save(outcome)
     return copies.await_saved
+
+
+def require_expendable(paths: Paths, state: ClusterState, names: Collection[str]) -> None:
+    """Check that the data survives if a scenario kills or stops these nodes.
+
+    Raises:
+        OnlyCopy: it may not.
+    """
+    if state.durability != MEMORY:
+        require_stoppable(paths, state, names, outcome="the data could be lost")
+        return
+    statuses = observe_once(paths, state).reported
+    others = [statuses[name] for name in state.voters() if name in statuses and name not in names]
+    if sum(status.role != "joining" and not status.joins for status in others) < state.quorum():
+        raise OnlyCopy("the data could be lost: too few other nodes have it (durability: memory)")
 
 
 def _require_unshared(paths: Paths, folders: Sequence[Path], original: Paths) -> None:

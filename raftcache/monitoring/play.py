@@ -40,12 +40,19 @@ class PlayState(msgspec.Struct, frozen=True, kw_only=True):
     """Empty until the play has finished. A missed expectation counts as ``violated``."""
     sentence: str = ""
     """The verdict in words, or why the play was interrupted."""
+    prefix: str = ""
+    """The prefix of the keys of its load, if it has one."""
+    is_cleaned_up: bool = False
+    """Whether its faults are undone, and its keys are deleted."""
 
 
-def read_play(folder: Path, run_id: str) -> PlayState | None:
-    """Return the present or last play of this run of the cluster, from its folder `run`."""
+def read_play(folder: Path, run_id: str | None) -> PlayState | None:
+    """Return the present or last play of this run of the cluster, from its folder `run`.
+
+    With None, it may be of an earlier run.
+    """
     play = _read(folder)
-    if play is None or play.run_id != run_id:
+    if play is None or run_id not in {None, play.run_id}:
         return None
     if play.phase not in {"playing", "checking"} or is_alive(play.process):
         return play

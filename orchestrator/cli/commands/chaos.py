@@ -1,6 +1,8 @@
-"""`chaos`: runs scenarios of faults on temporary clusters."""
+"""`chaos`: runs scenarios of faults on temporary clusters, or plays them on a running cluster."""
 
 import secrets
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
@@ -8,12 +10,18 @@ from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 from ...display import counted
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, UsageError
+from ...hosting.access import LocalAccess
+from ...hosting.supervision.gateway import owner_token
 from ...verification.chaos.parser import read_scenario
+from ...verification.chaos.play.admission import admit, why_temporary
+from ...verification.chaos.play.cleanup import only_play, repair
+from ...verification.chaos.play.runner import play_scenario
 from ...verification.chaos.reporting.printer import Printer, timeline
 from ...verification.chaos.reporting.results import Results, runs_beside
 from ...verification.chaos.runner import run_scenario
 from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
 from ..command import CommandCall, argument, command, number, switch
+from ..connection_hints import page_address
 from ..temporary_warning import warn_of_open_temporary_cluster
 
 _REPEATS_MAX = 1_000
@@ -22,11 +30,12 @@ _REPEATS_MAX = 1_000
 @command(
     argument(
         "what",
-        choices=["run", "list", "show"],
-        metavar="run|list|show",
-        help="run a scenario, list the included scenarios, or print a scenario",
+        choices=["run", "play", "repair", "list", "show"],
+        metavar="run|play|repair|list|show",
+        help="run a scenario on a temporary cluster, play it on the running cluster, clean up "
+        "after a killed play, list the included scenarios, or print a scenario",
     ),
-    argument("scenario", nargs="?", metavar="FILE|NAME", help="scenario to run or print"),
+    argument("scenario", nargs="?", metavar="FILE|NAME", help="scenario to run, play or print"),
     argument(
         "--seed",
         type=number(0, 2**32 - 1),
@@ -41,19 +50,25 @@ _REPEATS_MAX = 1_000
         help="number of runs, with seed, seed+1, ... (default: 1)",
     ),
     switch("--dry-run", help="print the timeline, and start nothing"),
+    switch("--step", help="play: wait for Enter before each step and each undoing"),
+    switch("--no-load", help="play: only inject the faults; no key is written or checked"),
 )
 def run_chaos(call: CommandCall) -> int:
-    """Run a scenario of faults against a temporary cluster, while clients record every reply.
+    """Run a scenario of faults, while clients record every reply.
 
-    Afterwards all faults are undone, and the recorded operations are checked: no acknowledged write
-    may be lost, and all operations must be linearizable. The results are kept in runs/. However the
-    run ends, all faults are undone and the cluster is stopped. Exit codes: 0 no guarantee was
-    violated; 1 a guarantee was violated, the cluster did not recover, or an expectation of the
-    scenario was missed; 2 undecided, for example because no fault could be injected; 64 there is no
-    such scenario; 78 the file has mistakes.
+    `run` starts a temporary cluster. `play` uses your running cluster, whose live page follows the
+    steps; its load has a key prefix of its own, which is deleted afterwards.
+
+    At the end, also after Ctrl-C, the scenario's faults are undone. No acknowledged write may be
+    lost, and all operations must be linearizable. The results are kept in runs/. Exit codes: 0 no
+    guarantee was violated; 1 a guarantee was violated, the cluster did not recover, or an
+    expectation of the scenario was missed; 2 undecided, for example because no fault could be
+    injected; 64 there is no such scenario, or it can't be played; 75 another play is running; 78
+    the file has mistakes.
 
     Examples:
         bin/cluster chaos list
+        bin/cluster chaos play tour --step
         bin/cluster chaos run leader-killed-over-and-over
         bin/cluster chaos run storm --seed 7 --repeat 5
         bin/cluster chaos show storm > mine.yaml    # a start for your own
@@ -61,23 +76,64 @@ def run_chaos(call: CommandCall) -> int:
         bin/cluster chaos run mine.yaml --json
     """
     options = call.options
-    if options.what == "list":
+    is_play = options.what == "play"
+    if (options.step or options.no_load) and not is_play:
+        raise UsageError("--step and --no-load are only for `chaos play`")
+    if options.what in {"list", "repair"}:
         if options.scenario is not None:
-            raise UsageError(f"`chaos list` takes no '{options.scenario[:40]}'")
-        return _list(call)
+            raise UsageError(f"`chaos {options.what}` takes no '{options.scenario[:40]}'")
+        return _list(call) if options.what == "list" else _repair(call)
     if options.scenario is None:
         raise UsageError("which scenario?", hint=f"{PROGRAM_NAME} chaos list   lists the scenarios")
     file = find(options.scenario)
-    scenario = read_scenario(file)
+    nodes = LocalAccess(call.paths).load_running().nodes if is_play else []
+    scenario = read_scenario(file, members=[node.name for node in nodes])
     if options.what == "show":
         return _show(call, file, scenario)
     seed = options.seed if options.seed is not None else scenario.seed
     if seed is None:
         seed = secrets.randbelow(1_000_000)
+    if is_play:
+        return _play(call, file, scenario, seed)
     if options.dry_run:
         return _dry_run(call, scenario, seed)
     warn_of_open_temporary_cluster(call)
-    return _perform(call, file, scenario, seed)
+    return _perform(call, partial(run_scenario, scenario, file=file), seed)
+
+
+def _play(call: CommandCall, file: Path, scenario: Scenario, seed: int) -> int:
+    options, console, paths = call.options, call.console, call.paths
+    with only_play(paths):
+        if not options.dry_run and repair(paths):
+            console.note("the faults and keys that an earlier play had left are removed")
+        scenario, warnings = admit(
+            paths, scenario, seed, options.scenario, has_load=not options.no_load
+        )
+        for warning in warnings:
+            console.note(f"warning: {warning}")
+        if options.dry_run:
+            return _dry_run(call, scenario, seed)
+        state = LocalAccess(paths).load()
+        tell = console.note if console.as_json else console.say_now
+        if page := page_address(state.gateway_url, owner_token(paths, state)):
+            tell(f"watch it at {page}" + ("   with the password" if state.plaintext else ""))
+        else:
+            tell(f"for a live page, set gateway.http: auto in {paths.file_name}, then {PROGRAM} up")
+        play = partial(
+            play_scenario, paths, scenario, file=file, is_stepped=options.step, note=console.note
+        )
+        return _perform(call, play, seed)
+
+
+def _repair(call: CommandCall) -> int:
+    if call.options.dry_run:
+        raise UsageError("--dry-run is only for `chaos run` and `chaos play`")
+    with only_play(call.paths):
+        was_needed = repair(call.paths)
+    done = "the faults of the last play are undone, and its keys are deleted"
+    call.console.say(done if was_needed else "no play has left anything")
+    call.console.document(repaired=was_needed)
+    return EXIT_OK
 
 
 def _list(call: CommandCall) -> int:
@@ -85,14 +141,18 @@ def _list(call: CommandCall) -> int:
     width = max(len(scenario.name) for scenario in scenarios)
     for scenario in scenarios:
         seconds = f"{scenario.duration_ms / 1_000:g} s"
+        uses = "run only" if why_temporary(scenario) else "run or play"
         call.console.say(
             f"{call.console.paint(scenario.name.ljust(width), 'bold')}  "
-            f"{counted(scenario.nodes, 'node')}, {seconds}"
+            f"{counted(scenario.nodes, 'node')}, {seconds}; {uses}"
         )
         call.console.say(f"  {scenario.about}")
     call.console.say()
     page = find_page("docs/concepts/chaos.md")
     call.console.say(f"{PROGRAM} chaos run NAME    or a FILE of your own: {page}")
+    call.console.say(
+        f"{PROGRAM} chaos play NAME   on your running cluster, if it has as many nodes"
+    )
     call.console.document(
         scenarios=[
             {
@@ -100,6 +160,7 @@ def _list(call: CommandCall) -> int:
                 "about": scenario.about,
                 "nodes": scenario.nodes,
                 "seconds": scenario.duration_ms / 1_000,
+                "playable": not why_temporary(scenario),
                 "file": str(SHIPPED / f"{scenario.name}.yaml"),
             }
             for scenario in scenarios
@@ -145,13 +206,13 @@ def _dry_run(call: CommandCall, scenario: Scenario, seed: int) -> int:
     return EXIT_OK
 
 
-def _perform(call: CommandCall, file: Path, scenario: Scenario, seed: int) -> int:
+def _perform(call: CommandCall, run: Callable[..., Results], seed: int) -> int:
     console = call.console
     runs = runs_beside(call.paths_if_any)
     printer = Printer(console.paint, lines=not console.as_json)
     done: list[Results] = []
     for offset in range(call.options.repeat):
-        results = run_scenario(scenario, seed=seed + offset, runs=runs, file=file, observer=printer)
+        results = run(seed=seed + offset, runs=runs, observer=printer)
         printer.report(results)
         done.append(results)
         if call.options.repeat > 1:
@@ -166,7 +227,7 @@ def _perform(call: CommandCall, file: Path, scenario: Scenario, seed: int) -> in
     _summarise(call, done)
     console.document(
         ok=code == EXIT_OK,
-        name=scenario.name,
+        name=done[0].name,
         exit_code=code,
         runs=[results.as_json() for results in done],
     )
@@ -184,10 +245,11 @@ def _summarise(call: CommandCall, done: list[Results]) -> None:
     missed = sum(bool(results.missed) for results in done)
     counts += f"; {missed} missed an expectation" if missed else ""
     call.console.say(f"{len(done)} runs: {counts}")
-    call.console.say(
-        f"longest time without an acknowledged write: median {longest[len(longest) // 2]:,.0f} ms, "
-        f"maximum {longest[-1]:,.0f} ms"
-    )
+    if done[0].has_load:
+        call.console.say(
+            "longest time without an acknowledged write: "
+            f"median {longest[len(longest) // 2]:,.0f} ms, maximum {longest[-1]:,.0f} ms"
+        )
     for results in done:
         if results.exit_code != EXIT_OK:
             call.console.say(

@@ -114,7 +114,7 @@ class CommandFaults:
         self.expectations = [*compared, *self._commands.expectations]
         for expectation in self.expectations:
             self._say("\n".join([describe_expectation(expectation), *quote_output(expectation)]))
-        if limits.max_unavailable_ms is not None or limits.max_failed_requests is not None:
+        if limits != limits.without_requests():
             self._say(
                 "warning: max_unavailable and max_failed_requests were not checked, because the "
                 "requests of the command are not recorded"
@@ -136,6 +136,8 @@ class CommandFaults:
         if fault.undone_ms is not None:
             self._tell(fault.undone_ms, describe_end(fault))
             return
+        if fault.caption and not fault.skipped:
+            self._tell(fault.at_ms, fault.caption)
         waited = describe_wait(fault)
         self._tell(fault.at_ms, describe(fault) + (f"; it {waited}" if waited else ""))
         for words in fault.damage.values():

@@ -4,7 +4,8 @@ The grammar is the tables at the bottom.
 """
 
 import re
-from collections.abc import Iterator
+import unicodedata
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -60,26 +61,35 @@ FIRINGS_MAX = 1_000
 """The limit for all steps together. More executions suggest a mistake in `every`."""
 STEPS_MAX = 100
 NAME_CHARACTERS_MAX = 80
+CAPTION_CHARACTERS_MAX = 200
 
 
-def read_scenario(path: Path, *, nodes: int | None = None) -> Scenario:
+def read_scenario(
+    path: Path, *, nodes: int | None = None, members: Collection[str] = ()
+) -> Scenario:
     """Read and check a scenario; ``nodes`` overrules what it says of its cluster's size.
+
+    ``members`` are the nodes of a running cluster. They apply unless the file has another size.
 
     Raises:
         BadConfiguration: the message has a line for every problem: ``file:line:column: what``.
     """
-    return parse_scenario(read_file(path), path.name, nodes=nodes)
+    return parse_scenario(read_file(path), path.name, nodes=nodes, members=members)
 
 
 def parse_scenario(
-    data: bytes, name: str = "scenario.yaml", *, nodes: int | None = None
+    data: bytes,
+    name: str = "scenario.yaml",
+    *,
+    nodes: int | None = None,
+    members: Collection[str] = (),
 ) -> Scenario:
     """Check the bytes of a scenario; ``name`` is how messages call it."""
     tree = parse_file(data, name)
     if not isinstance(tree, Mapping):
         what = "expected settings, such as `duration: 30s` and `steps:`"
         raise configuration_error(name, [Problem(Mark() if tree is None else tree.mark, what)])
-    reading = _Reading(tree, nodes)
+    reading = _Reading(tree, nodes, members)
     if reading.problems:
         raise configuration_error(name, reading.problems)
     fallback = re.sub(r"[^\w-]", "-", Path(name).stem)[:32].strip("-") or "scenario"
@@ -89,19 +99,21 @@ def parse_scenario(
 class _Reading(SpecReader):
     """Converts the YAML tree of a file to a scenario, and collects its problems."""
 
-    def __init__(self, tree: Mapping, nodes: int | None) -> None:
+    def __init__(self, tree: Mapping, nodes: int | None, members: Collection[str]) -> None:
         super().__init__()
         parts = {name: tree.items.get(name) for name in ("cluster", "steps")}
         plain = {name: item for name, item in tree.items.items() if name not in parts}
         self.mapping(Mapping(tree.mark, plain), "", _TOP)
+        self._stated_nodes = 0
         self.spec, self.shape = self._read_cluster(parts["cluster"])
-        self.nodes = nodes or self.spec.nodes
+        self.nodes = nodes or self._stated_nodes or len(members) or self.spec.nodes
         self._check_load()
         self.duration_ms: int = self.values.get("duration_ms", Scenario(name="").duration_ms)
         self._selectors: list[tuple[Mark, Step]] = []
         self.steps = self._read_steps(tree.mark, parts["steps"])
         self.last_node = _last_node(self.nodes, self.steps, self.duration_ms)
-        self._check_selectors()
+        numbered = [f"n{k}" for k in range(1, self.last_node + 1)]
+        self._check_selectors(list(members) if len(members) == self.last_node else numbered)
 
     def scenario(self, fallback: str) -> Scenario:
         """Return the scenario, if there was no problem."""
@@ -130,6 +142,7 @@ class _Reading(SpecReader):
         walk = SpecReader()
         walk.section(node, "cluster", _CLUSTER)
         spec = checked_spec(walk)
+        self._stated_nodes = spec.nodes if "nodes" in walk.values else 0
         if walk.problems or not isinstance(node, Mapping):
             self.problems += walk.problems
             return spec, ""
@@ -216,9 +229,8 @@ class _Reading(SpecReader):
         self._selectors.append((walk.marks[action], step))
         return None if walk.problems else step
 
-    def _check_selectors(self) -> None:
+    def _check_selectors(self, names: list[str]) -> None:
         """Check the selectors against all nodes that can exist, including nodes that steps add."""
-        names = [f"n{k}" for k in range(1, self.last_node + 1)]
         for mark, step in self._selectors:
             if is_on_load(step.action, step.selector):
                 setting = LOAD_PROCESSES[step.selector]
@@ -394,6 +406,14 @@ def _about(value: Scalar) -> str:
     return text
 
 
+def _caption(value: Scalar) -> str:
+    text = " ".join(value.text.split())
+    has_controls = any(unicodedata.category(character) in {"Cc", "Cs"} for character in text)
+    if not 1 <= len(text) <= CAPTION_CHARACTERS_MAX or has_controls:
+        raise ValueError(f"expected 1 to {CAPTION_CHARACTERS_MAX} printable characters")
+    return text
+
+
 def _selector(action: str) -> Any:
     def check(value: Scalar) -> str:
         text = value.text.strip()
@@ -492,4 +512,5 @@ _STEP: dict[str, Entry] = {
     **{action: (_selector(action), (action,)) for action in ACTIONS},
     **_ACTION_SETTINGS,
     "when": (_when, ("when_ready",)),
+    "say": (_caption, ("caption",)),
 }

@@ -49,6 +49,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     protocol: str = "native"
     """``redis``: through the Redis gateway."""
     clients: int = 6
+    """0: there is no load."""
     rate: float | None = 200.0
     """Operations per second of all clients together; None: each as fast as it is answered."""
     mix: dict[str, int] = msgspec.field(default_factory=lambda: dict(MIX))
@@ -67,6 +68,8 @@ class Load(msgspec.Struct, frozen=True, kw_only=True):
     """The size of the cache that Redis clients fill with elements. None: there are none."""
     repeats_writes: bool = False
     """Whether clients repeat unanswered writes in a session, as real clients do."""
+    prefix: str = ""
+    """The prefix of all keys, in a cluster that has other data."""
 
     @property
     def mixed(self) -> bool:
@@ -103,6 +106,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     """Which of :data:`DAMAGED_FILES` a ``damage`` step affects; empty: the seed chooses."""
     how: str = ""
     """Which of :data:`DAMAGE_KINDS` the step causes; empty: the seed chooses."""
+    caption: str = ""
 
     @property
     def first_ms(self) -> int:
@@ -119,6 +123,10 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     max_elections: int | None = None
     max_failed_requests: int | None = None
     max_skipped_steps: int | None = None
+
+    def without_requests(self) -> "Limits":
+        """Return the limits that do not depend on the requests of the load."""
+        return msgspec.structs.replace(self, max_unavailable_ms=None, max_failed_requests=None)
 
 
 class Scenario(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,5 +1,7 @@
 """Checks a history, explains violations, and summarizes it."""
 
+from collections.abc import Container
+
 import msgspec
 
 from .explain import (
@@ -36,12 +38,15 @@ class Judgement(msgspec.Struct, frozen=True):
     summary: Summary
 
 
-def judge(history: History, budget: Budget = DEFAULT_BUDGET) -> Judgement:
+def judge(
+    history: History, budget: Budget = DEFAULT_BUDGET, ignored: Container[Text] = ()
+) -> Judgement:
     """Check a history, explain what is wrong, and summarize it.
 
-    The budget is for the check. Each explanation may cost as much again.
+    The budget is for the check. Each explanation may cost as much again. The ``ignored`` keys are
+    not checked.
     """
-    checked = check(history.operations, budget, early_ms=history.header.early_ms)
+    checked = check(history.operations, budget, early_ms=history.header.early_ms, ignored=ignored)
     violations = [
         Violation(breach.key, breach.sentence, Contradiction(breach.operations, (), minimal=True))
         for breach in checked.breaches[:VIOLATIONS_MAX]
@@ -56,4 +61,4 @@ def judge(history: History, budget: Budget = DEFAULT_BUDGET) -> Judgement:
             contradiction = shrink(fault.operations, fault.stuck_ns, budget)
             sentence = explain(contradiction, fault.operations, history.start_ns)
         violations.append(Violation(fault.key, sentence, contradiction))
-    return Judgement(checked.verdict, tuple(violations), checked, summarize(history))
+    return Judgement(checked.verdict, tuple(violations), checked, summarize(history, ignored))

@@ -7,7 +7,7 @@ of the others. When the budget ends, the verdict is ``unknown``.
 
 import enum
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from itertools import islice
 
 import msgspec
@@ -83,9 +83,13 @@ class Check(msgspec.Struct, frozen=True):
 
 
 def check(
-    operations: Iterable[Operation], budget: Budget = DEFAULT_BUDGET, *, early_ms: int = EARLY_MS
+    operations: Iterable[Operation],
+    budget: Budget = DEFAULT_BUDGET,
+    *,
+    early_ms: int = EARLY_MS,
+    ignored: Container[Text] = (),
 ) -> Check:
-    """Check a history that began with an empty store.
+    """Check a history that began with an empty store, except for the ``ignored`` keys.
 
     ``early_ms``: keys and sessions may expire this much before their TTL ends.
     """
@@ -94,12 +98,16 @@ def check(
     keys = by_key(simple, early_ms)
     go_on = budget.start()
     by_size = sorted(keys.items(), key=lambda item: len(item[1]))
-    checked = [_check_key(key, of_key, go_on) for key, of_key in by_size]
+    checked = [_check_key(key, of_key, go_on) for key, of_key in by_size if key not in ignored]
     faults = [key_result for key_result in checked if key_result.verdict is not Verdict.VALID]
     faults.sort(key=lambda fault: fault.verdict is Verdict.UNKNOWN)
-    breaches = tuple(islice(find_breaches(simple, early_ms), BREACHES_MAX))
-    breaches += tuple(islice(check_marks(simple, keys), BREACHES_MAX))
-    breaches += tuple(islice(check_claims(all_of_them), BREACHES_MAX))
+    breaches: tuple[Breach, ...] = ()
+    for found in (
+        find_breaches(simple, early_ms),
+        check_marks(simple, keys),
+        check_claims(all_of_them),
+    ):
+        breaches += tuple(islice((each for each in found if each.key not in ignored), BREACHES_MAX))
     verdict = faults[0].verdict if faults else Verdict.VALID
     return Check(
         Verdict.INVALID if breaches else verdict,

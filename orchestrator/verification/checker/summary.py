@@ -5,7 +5,7 @@ only what the last read of a key proves, so they are never too high. Both are 0 
 linearizable history.
 """
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 import msgspec
 
@@ -40,13 +40,13 @@ class Summary(msgspec.Struct, frozen=True):
     lost_keys: tuple[Text, ...]
 
 
-def summarize(history: History) -> Summary:
-    """Count the writes of a history."""
+def summarize(history: History, ignored: Container[Text] = ()) -> Summary:
+    """Count the writes of a history. No write of an ``ignored`` key counts as lost."""
     outcomes = [
         operation.outcome for operation in history.operations if operation.op not in UNCHANGING
     ]
     keys = by_key(simplify(history.operations))
-    counts = {key: _count(of_key) for key, of_key in keys.items()}
+    counts = {key: _count(of_key) for key, of_key in keys.items() if key not in ignored}
     return Summary(
         Writes(
             acknowledged=outcomes.count("ok"),

@@ -89,6 +89,7 @@ def page_data(run: Run) -> dict[str, Any]:
                 "from": run.since(fault.from_ms),
                 "to": run.since(fault.to_ms),
                 "text": fault.text,
+                "caption": fault.caption,
                 "is_harmless": fault.is_harmless,
                 "waited": fault.waited_ms,
                 "waited_for": fault.waited_for,

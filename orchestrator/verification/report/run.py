@@ -30,6 +30,7 @@ class Fault(msgspec.Struct, frozen=True):
     """How long after ``to_ms`` a node was still starting."""
     course: Sequence[tuple[float, str]] = ()
     """Its damage, its ends for single nodes and links, and its repair, each with a time."""
+    caption: str = ""
 
 
 class Gap(msgspec.Struct, frozen=True):

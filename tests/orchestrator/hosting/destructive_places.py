@@ -55,6 +55,10 @@ PLACES = [
         ("add", "remove n1", "replace n1", "scale 2"),
     ),
     Place(
+        "`require_expendable` precedes the end of a node, and only the play's state is replaced.",
+        {"orchestrator/verification/chaos/play/cleanup": 1},
+    ),
+    Place(
         "Only older backups with the name and the id of the cluster are deleted.",
         {"orchestrator/hosting/folder/backups": 1},
         ("snapshot save backups --keep 1",),

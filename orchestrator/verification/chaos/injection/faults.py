@@ -10,7 +10,7 @@ import random
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -55,7 +55,7 @@ class _OpenFault:
     end."""
     link: LinkFault | None
     """What is left of a fault of links."""
-    id: str = field(default_factory=new_fault_id)
+    id: str
     due_ms: float = math.inf
     """When the fault is undone, on CLOCK_MONOTONIC."""
     is_injected: bool = False
@@ -81,6 +81,9 @@ class FaultInjector:
     called then too, and for a skipped step. ``run`` starts the command of a step. ``pools`` has
     the processes of the load, by their selector. Without ``disks``, no step can damage files.
     """
+
+    owner = ""
+    """The beginning of the ids of its faults. Its steps end only faults with such ids."""
 
     def __init__(
         self,
@@ -127,6 +130,7 @@ class FaultInjector:
             else:
                 view = None if wait is None else wait.view
                 link = choose_nodes(self.paths, fault, step, self._rng, view)
+                fault.skipped = fault.skipped or self._find_objection(fault)
             fault.at_ms = whole_ms_now()
             if fault.skipped:
                 self._after(fault)
@@ -204,6 +208,13 @@ class FaultInjector:
                 if entry.due_ms <= whole_ms_now():
                     self._undo(entry)
 
+    def undo(self, fault: Fault) -> None:
+        """Undo a fault now, unless it has ended."""
+        with self._lock, self._hold():
+            self._follow()
+            if entry := self._open.get(fault.number):
+                self._undo(entry)
+
     def undo_all(self) -> None:
         """Undo all remaining faults, the last first, without waiting for the nodes.
 
@@ -245,12 +256,17 @@ class FaultInjector:
                 f"not all nodes are ready {seconds:g} s after the last fault: {error.message}"
             ) from error
 
+    def _find_objection(self, _fault: Fault, /) -> str:
+        """Return why a step must be skipped. On a temporary cluster, every step is allowed."""
+        return ""
+
     def _new_fault(self, planned: ScheduledStep, wait: Wait | None) -> Fault:
         fault = Fault(
             number=len(self.faults) + 1,
             line=planned.step.line,
             action=planned.step.action,
             selector=planned.step.selector,
+            caption=planned.step.caption,
             planned_ms=planned.at_ms,
             at_ms=whole_ms_now(),
             waited_ms=0 if wait is None else wait.ms,
@@ -284,7 +300,7 @@ class FaultInjector:
         after_signal: Callable[[], None] = lambda: None,
     ) -> None:
         length_ms = math.inf if for_ms is None else for_ms
-        entry = _OpenFault(fault, fault.planned_ms + length_ms, link)
+        entry = _OpenFault(fault, fault.planned_ms + length_ms, link, self.owner + new_fault_id())
         with self._lock:
             self._open[fault.number] = entry
         if link is not None:
@@ -327,14 +343,14 @@ class FaultInjector:
         with self._lock:
             self._follow()
             if fault.action == "heal":
-                change = change_rules(self.paths, lambda faults: faults.healed(names))
+                change = change_rules(self.paths, lambda faults: faults.healed(names, self.owner))
                 fault.at_ms = change.at_ms
             else:
                 states = [PAUSED] if fault.action == "resume" else None
                 restored = restore_processes(
                     self.paths,
                     names,
-                    lambda faults: faults.repaired(names, states),
+                    lambda faults: faults.repaired(names, states, self.owner),
                     may_start=fault.action == "start",
                 )
                 fault.at_ms, fault.processes = restored.at_ms, restored.states
@@ -380,7 +396,7 @@ class FaultInjector:
             restored = restore_processes(
                 self.paths,
                 entry.names,
-                lambda faults: faults.without(entry.id).repaired(restarted),
+                lambda faults: faults.without(entry.id).repaired(restarted, owner=self.owner),
                 may_start=fault.action != "pause",
             )
             at_ms, fault.processes = restored.at_ms, restored.states

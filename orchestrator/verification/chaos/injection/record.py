@@ -51,6 +51,7 @@ class Fault(msgspec.Struct, kw_only=True):
     """Counted from the start of the load."""
     at_ms: float
     """When the processes got their signal, or the first node applied the fault of its links."""
+    caption: str = ""
     targets: list[str] = []
     leader: str | None = None
     """The leader at that time."""

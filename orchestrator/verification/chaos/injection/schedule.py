@@ -4,6 +4,7 @@ While a step waits, the time of the scenario stands still: later steps and the e
 distance from it. Faults that are in force still end after their time.
 """
 
+import math
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -32,6 +33,17 @@ _TURN_SECONDS = 0.1
 _POLL_SECONDS = 0.05
 
 
+class Readiness:
+    """What a step with ``when: ready`` waits for."""
+
+    patience = 1.0
+    """The factor for the limits of the waits."""
+
+    def find_missing(self, view: ClusterView, faults: FaultList) -> str:
+        """Return what the step has to wait for, if anything."""
+        return find_missing(view, faults)
+
+
 def drive(
     faults: FaultInjector,
     planned: Sequence[ScheduledStep],
@@ -40,6 +52,7 @@ def drive(
     end_ms: float,
     go_on: Callable[[float], bool],
     notify: Callable[[str], None],
+    readiness: Readiness | None = None,
 ) -> None:
     """Execute each step at its time, and undo faults, until the scenario's time is ``end_ms``.
 
@@ -47,6 +60,7 @@ def drive(
     is told what a step waits for, if that takes long.
     Steps that were due, but that earlier steps delayed until then, are recorded as skipped.
     """
+    readiness = readiness or Readiness()
     waiting = deque(planned)
     waited_ms = 0
     with faults.undoing_in_time():
@@ -59,29 +73,53 @@ def drive(
                 time.sleep(max(0, wake_ms - whole_ms_now()) / 1_000)
                 continue
             due = waiting.popleft()
-            if not due.step.when_ready:
-                faults.fire(due)
-                continue
-            limit_ms = min(WAIT_MS_MAX, end_ms + ALL_WAITS_MS - waited_ms)
-            wait = _await_ready(faults, due, limit_ms, lambda: go_on(now_ms), notify)
-            if wait is None:
+            left_ms = end_ms + ALL_WAITS_MS * readiness.patience - waited_ms
+            wait_ms = execute(
+                faults, due, readiness, lambda: go_on(now_ms), notify, left_ms=left_ms
+            )
+            if wait_ms is None:
                 return
-            waited_ms += wait.ms
-            if wait.view is None:
-                faults.skip(due, f"it waited {wait.ms / 1_000:.0f} s for {wait.reason}", wait)
-            else:
-                faults.fire(due, wait)
+            waited_ms += wait_ms
     for late in waiting:
         if late.at_ms <= now_ms:
             faults.skip(late, "the run ended before its turn")
 
 
+def execute(
+    faults: FaultInjector,
+    due: ScheduledStep,
+    readiness: Readiness,
+    go_on: Callable[[], bool],
+    notify: Callable[[str], None],
+    *,
+    left_ms: float = math.inf,
+) -> int | None:
+    """Execute or skip a step; return how long it has waited, or None if the run has ended.
+
+    ``left_ms`` is what is left of the time for all waits.
+    """
+    if not due.step.when_ready:
+        faults.fire(due)
+        return 0
+    limit_ms = min(WAIT_MS_MAX * readiness.patience, left_ms)
+    wait = _await_ready(faults, due, readiness, go_on, notify, limit_ms=limit_ms)
+    if wait is None:
+        return None
+    if wait.view is None:
+        faults.skip(due, f"it waited {wait.ms / 1_000:.0f} s for {wait.reason}", wait)
+    else:
+        faults.fire(due, wait)
+    return wait.ms
+
+
 def _await_ready(
     faults: FaultInjector,
     due: ScheduledStep,
-    limit_ms: float,
+    readiness: Readiness,
     go_on: Callable[[], bool],
     notify: Callable[[str], None],
+    *,
+    limit_ms: float,
 ) -> Wait | None:
     """Wait until the cluster is ready for a step, or the time is over. None: the run has ended."""
     paths = faults.paths
@@ -95,7 +133,7 @@ def _await_ready(
             # In this order, a node whose fault ends meanwhile is still waited for.
             overdue = faults.overdue(due)
             view = observe(paths, state, prober)
-            missing = find_missing(view, FaultFile(paths).faults)
+            missing = readiness.find_missing(view, FaultFile(paths).faults)
             if in_repair:
                 missing = f"the repair of {join_names(in_repair)}"
             if overdue:

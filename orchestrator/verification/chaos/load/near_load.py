@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from raftcache.client import Client, NearCache, RequestError
+from raftcache.client import Client, NearCache, RequestError, Watch
 
 from ...checker.near_cache import Change, NearCacheCall, check_near_caches
 from ..scenario import Load
@@ -35,7 +35,7 @@ END_S: Final = 60.0
 """How long the watch may take to reach the end of the load."""
 SHOWN_MAX: Final = 3
 """How many violations are reported one by one."""
-_END_KEY: Final = f"{PREFIX}end"
+_END_KEY: Final = "end"
 
 _Action: TypeAlias = Callable[[NearCache[str], random.Random, str], NearCacheCall]
 """Makes one call. The string is a value that was never written."""
@@ -53,7 +53,19 @@ class NearVerdict(msgspec.Struct, frozen=True):
 class NearLoad:
     """The near caches of a load, from :meth:`start` to :meth:`stop`; inactive if not configured."""
 
-    def __init__(self, load: Load, endpoints: Sequence[str], *, seed: int, began_s: float) -> None:
+    def __init__(
+        self,
+        load: Load,
+        endpoints: Sequence[str],
+        *,
+        seed: int,
+        began_s: float,
+        key_file: str = "",
+        is_paused: Callable[[], bool] = bool,
+    ) -> None:
+        self._key_file = key_file
+        self._is_paused = is_paused
+        self._prefix = load.prefix + PREFIX
         self._load = load
         self._max_age_s = (load.near_cache_ms or 0) / 1_000
         self._endpoints = list(endpoints)
@@ -70,8 +82,8 @@ class NearLoad:
         """Start the watch and the clients."""
         if not self._max_age_s:
             return
-        self._observer = Client(self._endpoints, timeout=END_S, codec="str", key="")
-        self._watching = self._pool.submit(self._watch)
+        self._observer = Client(self._endpoints, timeout=END_S, codec="str", key=self._key_file)
+        self._watching = self._pool.submit(self._watch, self._observer.watch(prefix=self._prefix))
         for number, entries in enumerate([*WRITER_ENTRIES, *[KEYS] * READERS], 1):
             call = self._call if number <= len(WRITER_ENTRIES) else self._read_lasting
             self._clients.append(self._pool.submit(self._run, f"near{number}", entries, call))
@@ -90,7 +102,7 @@ class NearLoad:
         self._stop.set()
         wait(self._clients)
         try:
-            self._observer.set(_END_KEY, "")
+            self._observer.set(self._prefix + _END_KEY, "")
             self._watching.result(END_S)
         except (RequestError, TimeoutError) as error:
             self._doubt = f"the changes of the near caches' keys are not all known: {error!r}"
@@ -111,9 +123,9 @@ class NearLoad:
             reads, hits, tuple(f"near cache: {violation}" for violation in found), doubts
         )
 
-    def _watch(self) -> None:
-        for event in self._observer.watch(prefix=PREFIX, from_rev=1):
-            if event.key.decode() == _END_KEY:
+    def _watch(self, watch: Watch[str]) -> None:
+        for event in watch:
+            if event.key.decode() == self._prefix + _END_KEY:
                 return
             self.changes.append(Change(event.rev, event.key.decode(), event.value))
 
@@ -122,10 +134,12 @@ class NearLoad:
         chance = random.Random(f"{self._seed}: {name}")
         calls = self._calls.setdefault(name, [])
         timeout = self._load.timeout_ms / 1_000
-        with Client(self._endpoints, timeout=timeout, codec="str", key="") as client:
-            near = NearCache(client, PREFIX, max_age=self._max_age_s, max_entries=entries)
+        with Client(self._endpoints, timeout=timeout, codec="str", key=self._key_file) as client:
+            near = NearCache(client, self._prefix, max_age=self._max_age_s, max_entries=entries)
             values = (f"{name}-{number}" for number in itertools.count())
             while not self._stop.wait(PAUSE_S):
+                if self._is_paused():
+                    continue
                 with suppress(RequestError):
                     calls.append(call(near, chance, next(values)))
             return near.stats().hits
@@ -133,13 +147,13 @@ class NearLoad:
     def _read_lasting(
         self, near: NearCache[str], chance: random.Random, _value: str
     ) -> NearCacheCall:
-        key = f"{PREFIX}{chance.randrange(LASTING_KEYS)}"
+        key = f"{self._prefix}{chance.randrange(LASTING_KEYS)}"
         began_s = self._now_s()
         return NearCacheCall("get", key, near.get(key), began_s, self._now_s())
 
     def _call(self, near: NearCache[str], chance: random.Random, value: str) -> NearCacheCall:
         number = chance.randrange(KEYS)
-        key = f"{PREFIX}{number}"
+        key = f"{self._prefix}{number}"
         is_lasting = number < LASTING_KEYS
         began_s = self._now_s()
         if chance.random() >= WRITE_SHARE:

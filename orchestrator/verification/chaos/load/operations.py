@@ -33,7 +33,7 @@ from ...checker.model import bytes_of
 from ...generator import Fields, RequestGenerator, arguments_of
 from ..scenario import EDITS, MIXED, Load
 from .edits import draw_edit, send_edit
-from .recording import HistoryRecorder, result_of, written_result
+from .recording import UNRECORDED_KEY, HistoryRecorder, result_of, written_result
 
 LOCKS = 2
 TTLS_MS = (300, 1_000, 3_000)
@@ -64,9 +64,9 @@ class RandomOperations:
         self._load = load
         self._generator = RequestGenerator(
             chance,
-            mixed=_mixed_keys(load.keys),
-            tally=f"tally/{number % load.keys}",
-            lock=f"lock/{number % LOCKS}",
+            mixed=_mixed_keys(load.prefix, load.keys),
+            tally=f"{load.prefix}tally/{number % load.keys}",
+            lock=f"{load.prefix}lock/{number % LOCKS}",
             ttls_ms=TTLS_MS,
         )
         self._new_value = unique_values(f"c{number}", chance, load).__next__
@@ -100,6 +100,10 @@ class RandomOperations:
                 "create_rev": result.create_rev or 0,
             }
         self._generator.learn(op, request, reply)
+
+    def write_unrecorded(self) -> None:
+        """Write a key that is not in the history."""
+        self._client.set(self._load.prefix + UNRECORDED_KEY, b"")
 
     def finish(self) -> None:
         """Record that the client is about to close its session, if it has one."""
@@ -170,7 +174,7 @@ def draw_kind(chance: random.Random, load: Load) -> tuple[str, str]:
 def draw_key(chance: random.Random, load: Load, write: str) -> str:
     """Draw a key for a kind of write."""
     group = "mixed" if write in MIXED else "counter" if write == "incr" else "register"
-    return f"{'edited' if write in EDITS else group}/{chance.randrange(load.keys)}"
+    return f"{load.prefix}{'edited' if write in EDITS else group}/{chance.randrange(load.keys)}"
 
 
 def unique_values(client: str, chance: random.Random, load: Load) -> Iterator[str]:
@@ -181,8 +185,8 @@ def unique_values(client: str, chance: random.Random, load: Load) -> Iterator[st
 
 
 @cache
-def _mixed_keys(count: int) -> tuple[str, ...]:
-    return tuple(f"mixed/{slot}" for slot in range(count))
+def _mixed_keys(prefix: str, count: int) -> tuple[str, ...]:
+    return tuple(f"{prefix}mixed/{slot}" for slot in range(count))
 
 
 def _call(client: Client[bytes], op: str, key: str, args: Arguments) -> Result:

@@ -17,6 +17,7 @@ from ...checker.history import UNCHANGING, Arguments, Header, HistoryWriter, Ope
 
 Text: TypeAlias = str | bytes
 T = TypeVar("T")
+UNRECORDED_KEY = "unrecorded"
 __tracebackhide__ = True
 """For pytest: a test that fails shows its own lines, not those of this file."""
 
@@ -58,6 +59,11 @@ class HistoryRecorder:
         """Writes with an unknown outcome."""
         self.in_progress: dict[int, str] = {}
         """Operations that have begun and not ended, by number."""
+        self.is_paused = False
+        """Whether the clients write only to :data:`UNRECORDED_KEY`, so that no memory is used."""
+        self.unrecorded_ms: list[tuple[float, float]] = []
+        """The times of the first and the last acknowledged write of each pause."""
+        self._paused_ms = 0.0
         self._writer = None if file is None else HistoryWriter(file, self.header)
         self._numbers = itertools.count()
         self._lock = threading.Lock()
@@ -74,6 +80,25 @@ class HistoryRecorder:
             if key and single.op not in history.ON_COLLECTIONS
         )
         return [key if isinstance(key, str) else key.b64 for key in found]
+
+    def pause(self) -> None:
+        """Ask the clients to record nothing until :meth:`resume`."""
+        self._paused_ms = time.monotonic() * 1_000
+        self.is_paused = True
+
+    def resume(self) -> None:
+        """End a pause."""
+        self.is_paused = False
+
+    def note_unrecorded_write(self) -> None:
+        """Note that a write was acknowledged during a pause, which is thus no outage."""
+        with self._lock:
+            first_ms = now_ms = time.monotonic() * 1_000
+            if not self.is_paused:
+                return
+            if self.unrecorded_ms and self.unrecorded_ms[-1][0] >= self._paused_ms:
+                first_ms, _ = self.unrecorded_ms.pop()
+            self.unrecorded_ms.append((first_ms, now_ms))
 
     def record(
         self,

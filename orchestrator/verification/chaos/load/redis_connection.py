@@ -15,11 +15,12 @@ _DEFINITE: Final = {b"UNAVAILABLE": Unreachable, b"OOM": OverQuota}
 class RedisConnection:
     """Sends commands in RESP2, and connects again after an error."""
 
-    def __init__(self, address: str, timeout: float, database: int = 0) -> None:
+    def __init__(self, address: str, timeout: float, database: int = 0, password: str = "") -> None:
         host, _, port = address.rpartition(":")
         self._address = (host, int(port))
         self._timeout = timeout
         self._database = database
+        self._password = password
         self._open: tuple[socket.socket, BufferedReader] | None = None
         self.errors: set[str] = set()
         """The error replies so far."""
@@ -67,6 +68,8 @@ class RedisConnection:
             connection = socket.create_connection(self._address, self._timeout)
             self._open = opened = (connection, connection.makefile("rb"))
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._password:
+                self.send(("AUTH", self._password))
             if self._database:
                 self.send(("SELECT", self._database))
         except (OSError, RequestError) as error:

@@ -17,7 +17,7 @@ from ...checker.history import Arguments, Part, Result, text
 from ..collection_commands import TYPES_IN_MIX, WHOLE_READS, draw_command
 from ..scenario import Load
 from .operations import TTLS_MS, draw_key, draw_kind, unique_values
-from .recording import HistoryRecorder
+from .recording import UNRECORDED_KEY, HistoryRecorder
 from .redis_connection import RedisConnection
 
 PREFIX: Final = "redis/0/"
@@ -59,18 +59,23 @@ class RedisOperations:
         kind, write = draw_kind(self._chance, self._load)
         with suppress(RequestError):
             if type_name := TYPES_IN_MIX.get(write):
-                key = f"{type_name}/{self._chance.randrange(self._load.keys)}"
+                key = f"{self._load.prefix}{type_name}/{self._chance.randrange(self._load.keys)}"
                 command = draw_command(self._chance, type_name, self._new_value())
                 self._on_collection(key, WHOLE_READS[type_name] if kind == "get" else command)
             else:
                 getattr(self, f"_{kind}")(draw_key(self._chance, self._load, write))
+
+    def write_unrecorded(self) -> None:
+        """Write a key that is not in the history."""
+        self._send(("SET", self._load.prefix + UNRECORDED_KEY, ""))
 
     def read_collections(self) -> None:
         """Read each collection of the load completely."""
         for word, type_name in TYPES_IN_MIX.items():
             for number in range(self._load.keys if self._load.mix.get(word) else 0):
                 with suppress(RequestError):
-                    self._on_collection(f"{type_name}/{number}", WHOLE_READS[type_name])
+                    key = f"{self._load.prefix}{type_name}/{number}"
+                    self._on_collection(key, WHOLE_READS[type_name])
 
     def _on_collection(self, key: str, words: tuple[str, ...]) -> None:
         op = "collection" if COMMANDS[words[0]].writes else "collection_read"

@@ -106,11 +106,18 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
         """The verdict in words, with the number of skipped steps."""
         return f"{self._findings()} {self.coverage.sentence}".rstrip()
 
+    def with_doubts(self, doubts: Sequence[str]) -> "Judgement":
+        """Return the judgement after further checks could not be completed."""
+        verdict = "unknown" if doubts and not self.violations else self.verdict
+        return msgspec.structs.replace(self, verdict=verdict, doubts=[*doubts, *self.doubts])
+
     def _findings(self) -> str:
         if self.violations:
             return f"VIOLATED: {'; '.join(self.violations)}."
         if self.doubts:
             return f"UNKNOWN: {'; '.join(self.doubts)}. No violation was found."
+        if not self.operations:
+            return "The cluster has recovered. There was no load, so no write was checked."
         near = (
             f" All {self.near_reads:,} reads of near caches, {self.near_hits:,} of them from"
             " memory, kept their guarantees."
@@ -142,6 +149,7 @@ def judge(
     jobs: QueueVerdict | None = None,
     redis_jobs: JobVerdict | None = None,
     coverage: Coverage | None = None,
+    has_load: bool = True,
 ) -> Judgement:
     """Judge a run by its checked history, the states of its nodes, and its recovery."""
     checked = verified.check
@@ -173,13 +181,13 @@ def judge(
         doubts.append(f"{writes.unread} keys could not be read at the end")
     if states.equal is None and not heal_failure:
         doubts.append(f"the nodes' states could not be compared: {states.note}")
-    if not writes.acknowledged:
+    if has_load and not writes.acknowledged:
         doubts.append("no write was acknowledged, so none could be lost")
     return Judgement(
         verdict="violated" if violations else "unknown" if doubts else "ok",
         violations=violations,
         doubts=doubts,
-        linearizable=checked.verdict.value,
+        linearizable=(checked.verdict if has_load else Verdict.UNKNOWN).value,
         operations=checked.operations,
         keys=checked.keys,
         states=states,
@@ -209,11 +217,15 @@ def _wrong_counts(summary: Summary) -> list[str]:
     return found
 
 
-def compare_states(endpoints: Mapping[str, str]) -> States:
-    """Compare the digests of all nodes' states, once they are at the same index."""
-    with Client(list(endpoints.values()), key="") as client:
+def compare_states(endpoints: Mapping[str, str], key_file: str = "") -> States:
+    """Compare the digests of all nodes' states at the same index."""
+    with Client(list(endpoints.values()), key=key_file) as client:
         for _ in polling(STATES_SECONDS_MAX, _POLL_SECONDS):
             digests = {node: _digest(client, place) for node, place in endpoints.items()}
+            indexes = {digest[0] for digest in digests.values() if digest is not None}
+            if len(indexes) > 1:  # Other clients may never stop writing.
+                at = max(indexes)
+                digests = {node: _digest(client, place, at) for node, place in endpoints.items()}
             known = [digest for digest in digests.values() if digest is not None]
             if len(known) == len(digests) and len(set(known)) == 1:
                 return States(True, f"the same on {join_names(digests)}, at index {known[0][0]:,}")
@@ -225,9 +237,9 @@ def compare_states(endpoints: Mapping[str, str]) -> States:
     return States(False if at_one_index else None, shown)
 
 
-def _digest(client: Client, endpoint: str) -> tuple[int, str] | None:
+def _digest(client: Client, endpoint: str, at: int | None = None) -> tuple[int, str] | None:
     try:
-        reply = client.hash(endpoint, timeout=0.5)
+        reply = client.hash(endpoint, at=at, timeout=0.5)
     except RequestError:
         return None
     return int(reply["at"]), str(reply["digest"])

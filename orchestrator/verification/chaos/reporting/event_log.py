@@ -24,6 +24,7 @@ _POLL_MS = 10
 _HOLD_MS = 500.0
 """Delay of events, so that earlier events can be sorted before them. The load slows the host."""
 _TOPICS = (b"raft", b"live")
+SPARSE_EVENTS_MAX = 1_000
 
 
 class EventLog:
@@ -52,10 +53,12 @@ class EventLog:
         """The fields of the last regular event, by node and kind."""
         self.zero_ms = time.monotonic() * 1_000
         """From when ``at_s`` counts in further events: the start of the load, once it is known."""
+        self._sparse: list[tuple[object, ...]] | None = None
+        """What identifies each event that was recorded during :meth:`sparse`."""
         self._end = threading.Event()
         self._thread: threading.Thread | None = None
 
-    def start(self, endpoints: Sequence[str]) -> None:
+    def start(self, endpoints: Sequence[str], key_file: str = "") -> None:
         """Receive from these endpoints; returns when the sockets exist.
 
         Earlier events are discarded: they are from a start that failed on other ports.
@@ -65,7 +68,9 @@ class EventLog:
         self._collected, self._queue = Elections(), EventQueue()
         self._end.clear()
         ready = threading.Event()
-        self._thread = threading.Thread(target=self._run, args=[endpoints, ready], name="event log")
+        self._thread = threading.Thread(
+            target=self._run, args=[endpoints, key_file, ready], name="event log"
+        )
         self._thread.start()
         ready.wait()
 
@@ -88,6 +93,15 @@ class EventLog:
         finally:
             self._held_from_ms.remove(from_ms)
 
+    @contextmanager
+    def sparse(self) -> Iterator[None]:
+        """Record a bounded number of events during the block, and none that only repeats."""
+        self._sparse = []
+        try:
+            yield
+        finally:
+            self._sparse = None
+
     def add(self, at_ms: float, kind: str, **fields: Any) -> None:
         """Add an event of the run itself."""
         with self._lock:
@@ -109,9 +123,9 @@ class EventLog:
         if self._thread is not None and self._thread.ident is not None:
             self._thread.join()
 
-    def _run(self, endpoints: Sequence[str], ready: threading.Event) -> None:
+    def _run(self, endpoints: Sequence[str], key_file: str, ready: threading.Event) -> None:
         try:
-            for event in subscribe(endpoints, _POLL_MS, topics=_TOPICS):
+            for event in subscribe(endpoints, _POLL_MS, key=key_file, topics=_TOPICS):
                 ready.set()
                 read_ms = min([time.monotonic() * 1_000, *self._held_from_ms])
                 if event is not None and isinstance(event.get("t_ms"), int | float):
@@ -126,7 +140,9 @@ class EventLog:
     def _receive(self, event: dict[str, Any]) -> None:
         kind = event["kind"]
         node = event["node"]
-        if kind == "messages":
+        sparse = self._sparse
+        identity = (node, kind, event.get("term"), event.get("role"), event.get("pre_vote"))
+        if kind == "messages" or len(sparse or ()) >= SPARSE_EVENTS_MAX:
             return
         if kind in DECISIVE:
             fields = {name: event[name] for name in DECISIVE[kind] if name in event}
@@ -137,6 +153,10 @@ class EventLog:
                 self._recorded.pop((node, "state"), None)
             head = ("t_ms", "t_us", "node", "kind")
             event = {name: event[name] for name in head if name in event} | fields
+        elif identity in (sparse or ()):
+            return
+        if sparse is not None:
+            sparse.append(identity)
         with self._lock:
             self._queue.add(event)
 

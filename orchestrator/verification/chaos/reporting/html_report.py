@@ -21,10 +21,13 @@ def write_chaos_report(
     blamed: Sequence[Operation],
     about: str,
     output: str,
+    *,
+    nodes: Sequence[str] = (),
 ) -> None:
     """Write the report of a run into its folder.
 
-    ``blamed`` are the operations that contradict each other.
+    ``blamed`` are the operations that contradict each other. ``nodes`` are the first members,
+    unless they are numbered from n1.
     """
     operations = read_history(results.folder / HISTORY).operations
     judgement = results.judgement
@@ -42,14 +45,14 @@ def write_chaos_report(
         output=output,
         blamed=blamed,
         facts=_facts(results, ended_ms),
-        nodes=[f"n{number}" for number in range(1, results.nodes + 1)],
+        nodes=nodes or [f"n{number}" for number in range(1, results.nodes + 1)],
         began_ms=began_ms,
         ended_ms=ended_ms,
         operations=operations,
         events=events,
         faults=list(faults_of_report(results.faults, ended_ms)),
         skipped=skipped_steps(results.faults),
-        longest_gap_ms=results.longest_gap_ms,
+        longest_gap_ms=results.longest_gap_ms if results.has_load else None,
         gaps=[Gap(from_ms, from_ms + window.ms, window.cause) for from_ms, window in gaps],
     )
     write_report(results.folder / REPORT, run)
@@ -72,6 +75,7 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
                 waited_for=fault.waited_for,
                 starting_ms=(fault.starting_until_ms or to_ms) - to_ms,
                 course=describe_course(fault),
+                caption=fault.caption,
             )
 
 
@@ -99,8 +103,12 @@ def _kind(fault: InjectedFault) -> str:
 def _facts(results: Results, ended_ms: float) -> list[tuple[str, str]]:
     healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
     duration = f"{(ended_ms - results.began_ms) / 1_000:.0f} s"
+    if not results.has_load:
+        return [("recovered after", healed), ("duration", duration)]
     if duration != (under_load := f"{results.seconds:.0f} s"):
         duration += f" ({under_load} under load)"
+    if results.unrecorded_s:
+        duration += f"; the load was not recorded for {results.unrecorded_s:,.0f} s of waits"
     return [
         ("operations", f"{results.judgement.operations:,}"),
         *([("less load than planned", results.shortfall)] if results.shortfall else []),

@@ -1,8 +1,8 @@
 """Finds the times in which no write was acknowledged, and the faults that were in force."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import pairwise
-from typing import Any
+from itertools import chain, pairwise
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -26,6 +26,8 @@ _CAUSE_BEFORE_MS = 1_000.0
 """A fault this long before the last acknowledgement may still be the cause of a gap."""
 OTHER_FAULTS_NAMED = 8
 
+Periods: TypeAlias = Sequence[tuple[float, float]]
+
 
 class Window(msgspec.Struct, frozen=True, kw_only=True):
     """A time in which no write was acknowledged. Times count from the start of the load."""
@@ -47,22 +49,30 @@ class Window(msgspec.Struct, frozen=True, kw_only=True):
     """When the last election of this time was won."""
 
 
-def longest_gap_ms(operations: Iterable[Operation], began_ms: float, ended_ms: float) -> float:
+def longest_gap_ms(
+    operations: Iterable[Operation], began_ms: float, ended_ms: float, unrecorded_ms: Periods = ()
+) -> float:
     """Return the longest time without an acknowledged write."""
-    return round(max(end - start for start, end in gaps_ms(operations, began_ms, ended_ms)), 1)
+    gaps = gaps_ms(operations, began_ms, ended_ms, unrecorded_ms)
+    return round(max(end - start for start, end in gaps), 1)
 
 
 def gaps_ms(
-    operations: Iterable[Operation], began_ms: float, ended_ms: float
+    operations: Iterable[Operation], began_ms: float, ended_ms: float, unrecorded_ms: Periods = ()
 ) -> list[tuple[float, float]]:
-    """Return the times between acknowledged writes."""
-    times = sorted(
+    """Return the times between acknowledged writes, outside the periods with unrecorded writes."""
+    times = [
         (operation.return_ns or 0) / 1e6
         for operation in operations
         if operation.outcome == "ok" and operation.op not in UNCHANGING
-    )
-    within = [at_ms for at_ms in times if began_ms < at_ms < ended_ms]
-    return list(pairwise([began_ms, *within, ended_ms]))
+    ]
+    times += chain.from_iterable(unrecorded_ms)
+    within = sorted(at_ms for at_ms in times if began_ms < at_ms < ended_ms)
+    return [
+        (start, end)
+        for start, end in pairwise([began_ms, *within, ended_ms])
+        if not any(first <= start < last for first, last in unrecorded_ms)
+    ]
 
 
 def find_windows(
@@ -72,12 +82,13 @@ def find_windows(
     *,
     began_ms: float,
     ended_ms: float,
+    unrecorded_ms: Periods = (),
 ) -> list[Window]:
     """Return the times without an acknowledged write, each with the faults that were in force.
 
     ``began_ms`` and ``ended_ms`` are the start and the end of the load (CLOCK_MONOTONIC).
     """
-    gaps = gaps_ms(operations, began_ms, ended_ms)
+    gaps = gaps_ms(operations, began_ms, ended_ms, unrecorded_ms)
     lengths = sorted(end - start for start, end in gaps)
     usual_ms = lengths[len(lengths) // 2] if len(lengths) > GAPS_PER_WINDOW else 0.0
     least_ms = max(WINDOW_MS_MIN, usual_ms * GAPS_PER_WINDOW)

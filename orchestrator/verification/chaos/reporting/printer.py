@@ -47,6 +47,7 @@ class Printer:
         self._zero_ms = float("inf")
         self._terminal = sys.stderr.isatty()
         self._progress_at = 0.0
+        self._has_load = True
         self._faults: list[Fault] = []
         """The faults since the last election."""
         self._waiting: list[tuple[float, list[str]]] = []
@@ -62,10 +63,9 @@ class Printer:
         load = scenario.load
         rate = "as fast as they can" if load.rate is None else f"{load.rate:g} operations/s"
         head = f"{scenario.name}, seed {seed}"
-        what = (
-            f"{counted(scenario.nodes, 'node')}, {counted(load.clients, 'client')}, {rate}, "
-            f"{scenario.duration_ms / 1_000:g} s"
-        )
+        self._has_load = bool(load.clients)
+        clients = f"{counted(load.clients, 'client')}, {rate}" if load.clients else "no load"
+        what = f"{counted(scenario.nodes, 'node')}, {clients}, {scenario.duration_ms / 1_000:g} s"
         self._print([self._paint(head, "bold") + f": {what}"])
         self._print(
             textwrap.wrap(scenario.about, WIDTH - 2, initial_indent="  ", subsequent_indent="  ")
@@ -75,7 +75,7 @@ class Printer:
     def load_started(self, at_ms: float) -> None:
         """Count times from now on."""
         self._zero_ms = at_ms
-        self._line(at_ms, "the load starts")
+        self._line(at_ms, "the load starts" if self._has_load else "the scenario starts")
 
     def event(self, event: dict[str, Any]) -> None:
         """Do nothing; the demo overrides this to print the events of nodes and faults."""
@@ -91,6 +91,8 @@ class Printer:
         self._faults.append(fault)
         if waited := describe_wait(fault):
             self._line(fault.at_ms, f"the next step has {waited}")
+        if fault.caption:
+            self._line(fault.at_ms, fault.caption, "cyan")
         is_plain = fault.action in {"add", "run"} or fault.selector in {
             ",".join(fault.targets),
             fault.words,
@@ -115,6 +117,13 @@ class Printer:
         """Print a line with the time of now."""
         self._line(whole_ms_now(), text)
 
+    def prompt(self, text: str) -> None:
+        """Ask the user for something, also if no other lines are printed."""
+        if self._lines:
+            self._line(whole_ms_now(), text, "yellow")
+        else:
+            sys.stderr.write(f"{text}\n")
+
     def print_until(self, at_ms: float) -> None:
         """Print the lines up to this time. Later ones wait for the next call."""
         with self._lock:
@@ -131,10 +140,9 @@ class Printer:
         if now - self._progress_at < every:
             return
         self._progress_at = now
-        text = (
-            f"{seconds:7.1f} s  of {total_seconds:g} s: {recorder.acknowledged:,} writes "
-            f"acknowledged, {recorder.unknown:,} unknown"
-        )
+        text = f"{seconds:7.1f} s  of {total_seconds:g} s"
+        if self._has_load:
+            text += f": {recorder.acknowledged:,} writes acknowledged, {recorder.unknown:,} unknown"
         with self._lock:
             sys.stderr.write(f"{_CLEAR_LINE}{text}" if self._terminal else f"{text}\n")
             sys.stderr.flush()
@@ -220,6 +228,7 @@ def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
         details = [step.file, step.how, "when ready" if step.when_ready else ""]
         what = ", ".join([f"{step.action} {step.selector}", *filter(None, details)])
         lines.append(f"{planned_step.at_ms / 1_000:7.2f} s  {what}{until}")
+        lines += [" " * _INDENT + line for line in textwrap.wrap(step.caption, WIDTH - _INDENT)]
     lines.append(
         f"{scenario.duration_ms / 1_000:7.2f} s  the end: undo all faults, and wait for all nodes"
     )

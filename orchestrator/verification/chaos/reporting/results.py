@@ -66,6 +66,9 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
     expectations: Sequence[Expectation] = ()
     shortfall: str = ""
     """The rate of the load in words, if it was much lower than planned."""
+    has_load: bool = True
+    unrecorded_s: float = 0.0
+    """How long the load wrote without being recorded, because a step waited for Enter."""
 
     @property
     def missed(self) -> list[str]:
@@ -93,6 +96,7 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
             **msgspec.to_builtins(self.judgement),
             **msgspec.to_builtins(self.writes),
             "longest_gap_ms": self.longest_gap_ms,
+            **({} if self.has_load else dict.fromkeys(("lost", "twice", "longest_gap_ms"))),
             "unavailable": msgspec.to_builtins(self.windows),
             "elections": [self._election(election) for election in self.elections],
             "faults": [self._fault(fault) for fault in self.faults],
@@ -143,6 +147,7 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
             "waited_s": fault.waited_ms / 1_000,
             "waited_for": fault.waited_for or None,
             "skipped": fault.skipped or None,
+            **({"say": fault.caption} if fault.caption else {}),
         }
 
 
@@ -188,10 +193,10 @@ def create_runs(runs: Path) -> None:
         raise BadConfiguration(f"{error.filename}: {error.strerror}") from error
 
 
-def write(results: Results) -> None:
-    """Write results.json and summary.md."""
+def write(results: Results, command: str = "chaos run") -> None:
+    """Write results.json and summary.md, which names the ``command`` that repeats the run."""
     write_private(results.folder / RESULTS, format_json(results.as_json()))
-    write_private(results.folder / SUMMARY, "\n".join([*_summary(results), ""]).encode())
+    write_private(results.folder / SUMMARY, "\n".join([*_summary(results, command), ""]).encode())
 
 
 def write_commands_log(folder: Path, output: str) -> None:
@@ -201,9 +206,8 @@ def write_commands_log(folder: Path, output: str) -> None:
         write_private(folder / COMMANDS_LOG, output.encode())
 
 
-def write_broken_off(folder: Path, *, name: str, seed: int, why: str) -> None:
+def write_broken_off(folder: Path, *, name: str, seed: int, sentence: str) -> None:
     """Write the results of a run that was ended early."""
-    sentence = f"Ended early: {why}. All faults were undone, and the cluster was stopped."
     document = {"schema": SCHEMA, "name": name, "seed": seed, "verdict": "broken off"}
     write_private(folder / RESULTS, msgspec.json.encode({**document, "sentence": sentence}) + b"\n")
     write_private(folder / SUMMARY, f"# {name}, seed {seed}\n\n{sentence}\n".encode())
@@ -211,6 +215,20 @@ def write_broken_off(folder: Path, *, name: str, seed: int, why: str) -> None:
 
 def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
     """Return the counts of writes, the times without any, and the states of the nodes."""
+    rows = _load_rows(results, windows_max) if results.has_load else []
+    steps = counted(len(results.faults), "step")
+    if waits := [fault.waited_ms for fault in results.faults if fault.waited_ms]:
+        note = f"until the cluster was ready, before {len(waits):,} of {steps}"
+        rows += summary_row("waited", f"{sum(waits) / 1_000:.1f} s", note)
+    if skipped := results.judgement.coverage.skipped:
+        rows += summary_row("skipped", f"{skipped:,}", f"of {steps}")
+    rows += _damage_rows(results.faults)
+    healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
+    rows += summary_row("healed in", healed, "until all nodes had caught up, after the last step")
+    return rows + summary_row("states", "", results.judgement.states.note)
+
+
+def _load_rows(results: Results, windows_max: int | None) -> list[str]:
     writes = results.writes
     unknown = "no answer" if writes.unknown else ""
     if writes.unknown_applied:
@@ -236,16 +254,10 @@ def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
     if results.shortfall:
         why = "each client waits for its answer, and faults or a busy host delayed them"
         rows += summary_row("load", "", f"only {results.shortfall}: {why}")
-    steps = counted(len(results.faults), "step")
-    if waits := [fault.waited_ms for fault in results.faults if fault.waited_ms]:
-        note = f"until the cluster was ready, before {len(waits):,} of {steps}"
-        rows += summary_row("waited", f"{sum(waits) / 1_000:.1f} s", note)
-    if skipped := results.judgement.coverage.skipped:
-        rows += summary_row("skipped", f"{skipped:,}", f"of {steps}")
-    rows += _damage_rows(results.faults)
-    healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
-    rows += summary_row("healed in", healed, "until all nodes had caught up, after the last step")
-    return rows + summary_row("states", "", results.judgement.states.note)
+    if results.unrecorded_s:
+        note = "of the load, during long waits for Enter"
+        rows += summary_row("not recorded", f"{results.unrecorded_s:,.1f} s", note)
+    return rows
 
 
 def _damage_rows(faults: Sequence[Fault]) -> list[str]:
@@ -278,7 +290,7 @@ def summary_row(name: str, figure: str, note: str) -> list[str]:
     return [first, *(f"{'':28}{part}" for part in parts[1:])]
 
 
-def _summary(results: Results) -> list[str]:
+def _summary(results: Results, command: str) -> list[str]:
     lines = [
         f"# {results.name}, seed {results.seed}",
         "",
@@ -308,6 +320,9 @@ def _summary(results: Results) -> list[str]:
         if course := describe_course(fault):
             lines += ["", f"{describe(fault)}:", ""]
             lines += [f"- {results.since_s(at_ms):.3f} s: {words}" for at_ms, words in course]
+    if captioned := [fault for fault in results.faults if fault.caption and not fault.skipped]:
+        lines += ["", "## Captions", ""]  # In a block of code, they stay text.
+        lines += [f"    {results.since_s(each.at_ms):7.3f} s  {each.caption}" for each in captioned]
     lines += ["", "## Elections", ""]
     election_rows = [
         [
@@ -321,8 +336,8 @@ def _summary(results: Results) -> list[str]:
     ]
     lines += _table(["at", "leader", "term", "votes", "reason"], election_rows)
     file = shell_word(results.folder / SCENARIO)
-    command = f"    {PROGRAM} chaos run {file} --seed {results.seed}"
-    return [*lines, "", "## Repeat", "", command]
+    repeat = f"    {PROGRAM} {command} {file} --seed {results.seed}"
+    return [*lines, "", "## Repeat", "", repeat]
 
 
 def _paragraph(expectation: Expectation) -> str:

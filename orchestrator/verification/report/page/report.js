@@ -84,6 +84,7 @@ function writeFaults() {
     item.value = byId("faults").children.length;
     goTo(item, seconds(fault.from), fault.from, 200, Math.max(600, fault.to - fault.from + 600));
     item.append(` ${fault.text}${fault.to > fault.from ? `, for ${milliseconds(fault.to - fault.from)}` : ""}${aroundMark(fault)}`);
+    if (fault.caption) element("q", fault.caption, element("p", "", item));
     for (const { at, text } of fault.course) element("p", `${seconds(at)}: ${text}`, item);
   }
   const severityOf = ({ from, to, is_harmless }) => (is_harmless ? -1 : run.gaps.length ? longestGap(from, to) : to - from);

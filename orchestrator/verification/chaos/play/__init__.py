@@ -1,0 +1,1 @@
+"""`chaos play`: runs a scenario on a running cluster, which has other data, clients and faults."""

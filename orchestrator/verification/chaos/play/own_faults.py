@@ -1,0 +1,104 @@
+"""Keeps the faults of a play apart from the faults that others inject into the same cluster."""
+
+from contextlib import closing
+
+from msgspec.structs import replace
+
+from raftcache.common.text.names import join_names
+from raftcache.monitoring.health.links import is_cut
+
+from ....admin.cluster import UP
+from ....admin.faults import FaultList
+from ....admin.observe.view import ClusterView
+from ....errors import CheckFailed, NoQuorum
+from ....hosting.access import observe, observe_once, prober_of, require_running
+from ....hosting.folder.fault_file import FaultFile
+from ....hosting.folder.paths import Paths
+from ....hosting.folder.state import load_existing
+from ....hosting.guard import require_expendable
+from ....hosting.last_copy import OnlyCopy
+from ....progress import polling
+from ..injection.faults import FOLLOW_SECONDS, HEAL_SECONDS_MAX, FaultInjector
+from ..injection.record import Fault
+from ..injection.schedule import Readiness
+
+OWNER = "play-"
+"""The beginning of the ids of a play's faults."""
+ENDING_ACTIONS = ("kill", "stop", "restart")
+_SLOWNESS_WITHIN_LIMITS = 10
+"""Up to this factor of slow motion, the usual limits of waits suffice."""
+
+
+def of_others(faults: FaultList) -> FaultList:
+    """Return the list without the faults of a play."""
+    return faults.healed(faults.nodes, OWNER).repaired(faults.nodes, owner=OWNER)
+
+
+class PlayInjector(FaultInjector):
+    """Ends no fault of others, and no node on which the data depends."""
+
+    owner = OWNER
+
+    def _find_objection(self, fault: Fault, /) -> str:
+        if fault.action in {"start", "resume"}:
+            own = FaultFile(self.paths).faults.owned_by(OWNER)
+            chosen = fault.targets
+            fault.targets = [name for name in chosen if own.process_state(name) != UP]
+            if not fault.targets:
+                return f"the fault of {join_names(chosen)} is not from this play"
+        elif fault.action in ENDING_ACTIONS:
+            try:
+                require_expendable(self.paths, load_existing(self.paths), fault.targets)
+            except OnlyCopy as error:
+                return error.message
+        return ""
+
+
+class PlayReadiness(Readiness):
+    """Waits for no node that others have cut off, or that has not run since the beginning."""
+
+    def __init__(self, paths: Paths) -> None:
+        self._paths = paths
+        state = load_existing(paths)
+        self.patience = max(1.0, state.slowness / _SLOWNESS_WITHIN_LIMITS)
+        running = observe_once(paths, state).running
+        self._absent = {node.name for node in state.nodes}.difference(running)
+
+    def find_missing(self, view: ClusterView, faults: FaultList) -> str:
+        """Return what a step has to wait for, if anything."""
+        return super().find_missing(self._expected(view, faults), faults)
+
+    def await_recovery(self) -> ClusterView:
+        """Wait until the nodes have caught up, as far as others allow; return only these nodes.
+
+        Raises:
+            NoQuorum: they have not, and others have injected faults.
+            CheckFailed: they have not, although there is no fault.
+        """
+        state = load_existing(self._paths)
+        seconds = HEAL_SECONDS_MAX * self.patience
+        with closing(prober_of(self._paths, state)) as prober:
+            for _ in polling(seconds, FOLLOW_SECONDS):
+                view = observe(self._paths, state, prober)
+                require_running(self._paths, view)
+                faults = FaultFile(self._paths).faults
+                if faults and (obstacle := view.obstacle()):
+                    raise NoQuorum(f"other faults remain: {obstacle.reason}", hint=obstacle.remedy)
+                if not (missing := self.find_missing(view, faults)):
+                    return self._expected(view, faults)
+        problem = f"the play has waited {seconds:g} s for {missing}"
+        raise NoQuorum(f"other faults remain, and {problem}") if faults else CheckFailed(problem)
+
+    def _expected(self, view: ClusterView, faults: FaultList) -> ClusterView:
+        self._absent.difference_update(view.statuses)
+        others = of_others(faults)
+        cuts = others.link_state().cuts
+        nodes = [
+            node
+            for node in view.nodes
+            if node.name not in self._absent
+            and others.process_state(node.name) == UP
+            and not is_cut(cuts, node.name, view.leader or "")
+        ]
+        # A leader that has just been cut off does not know it yet.
+        return replace(view, nodes=nodes, leader=view.leader if len(nodes) >= view.quorum else None)

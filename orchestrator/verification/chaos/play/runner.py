@@ -1,0 +1,315 @@
+"""Plays a scenario on a running cluster, and publishes its progress for the live page.
+
+However a play ends, its faults are undone, its clients stopped and its keys deleted, in that order.
+"""
+
+import os
+import secrets
+import threading
+import time
+from collections.abc import Callable, Container
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from raftcache.client import RequestError
+from raftcache.client.client_key import KEY_VARIABLE
+from raftcache.client.discovery import ENDPOINTS_VARIABLE
+from raftcache.common.system.process_state import identify
+from raftcache.common.text.names import join_names
+from raftcache.common.text.program import PROGRAM
+from raftcache.errors import OverQuota
+from raftcache.gateway.access.token_file import TokenFile
+from raftcache.monitoring.play import PlayState
+
+from ....display import counted
+from ....errors import NoCluster, NoQuorum, OrchestratorError, TryAgain
+from ....files import DiskFull, write_private
+from ....hosting.cluster import Cluster
+from ....hosting.config.spec import Spec
+from ....hosting.folder.authentication import owner_key_file
+from ....hosting.folder.fault_file import FaultFile
+from ....hosting.folder.paths import FILE_VARIABLE, Paths
+from ....hosting.lifecycle.cleanup import CleanupStack
+from ....hosting.supervision.gateway import owner_token
+from ...checker.check import Judgement as Verified
+from ...checker.history import History, Text
+from ...checker.linearizability import Verdict
+from ...checker.projection import by_key
+from ...checker.simplify import simplify
+from ..injection.faults import FOLLOW_SECONDS, FaultInjector
+from ..injection.record import Fault
+from ..injection.schedule import drive, execute
+from ..load.redis_operations import PREFIX as REDIS_PREFIX
+from ..load.workload import Workload
+from ..reporting import results as files
+from ..reporting.descriptions import describe, describe_end
+from ..reporting.printer import Printer
+from ..reporting.results import Results
+from ..runner import ScenarioRun
+from ..scenario import Scenario, ScheduledStep, plan, random_for_targets
+from .cleanup import KEY_PREFIX, delete_keys, publish, repair, undo_listed_faults
+from .interference import ChangeWatch
+from .own_faults import OWNER, PlayInjector, PlayReadiness
+from .pace import describe_next, find_next, read_enter, stretch
+
+RECORDED_SECONDS = 10.0
+"""How long the load is recorded during a wait for Enter. That bounds the memory of a lecture."""
+LEAD_SECONDS = 0.3
+"""How long the load is recorded between Enter and the step."""
+SLOW_ELECTIONS = 2
+"""In slow motion, each fault gets the time for this many elections: the vote may be split."""
+
+
+def play_scenario(
+    paths: Paths,
+    scenario: Scenario,
+    *,
+    seed: int,
+    runs: Path,
+    file: Path,
+    observer: Printer,
+    is_stepped: bool,
+    note: Callable[[str], None],
+) -> Results:
+    """Play an admitted scenario, and write the results to a new folder in ``runs``.
+
+    The caller holds :func:`.cleanup.only_play`. ``note`` is told about an early end.
+
+    Raises:
+        OrchestratorError: the play was ended early.
+    """
+    repair(paths)  # With --repeat, the previous play may have left keys.
+    folder = files.make_folder(runs, scenario.name)
+    write_private(folder / files.SCENARIO, file.read_bytes())
+    load = replace(scenario.load, prefix=f"{KEY_PREFIX}{secrets.token_hex(6)}/")
+    kind = _SteppedPlay if is_stepped else _Play
+    return kind(Cluster(paths), replace(scenario, load=load), seed, folder, observer).perform(note)
+
+
+class _Play(ScenarioRun):
+    """A play at the times of its scenario."""
+
+    def __init__(
+        self, cluster: Cluster, scenario: Scenario, seed: int, folder: Path, observer: Printer
+    ) -> None:
+        super().__init__(cluster, scenario, seed, folder, observer)
+        self._paths = paths = cluster.paths
+        state = cluster.state
+        self._key_file = owner_key_file(paths, state)
+        password = TokenFile(str(paths.password)).strongest() if state.plaintext else None
+        self._password = password or owner_token(paths, state) or ""
+        timeout_ms = round(state.slowness * Spec().election_timeout_max_ms)
+        self._extra_ms = SLOW_ELECTIONS * timeout_ms if state.slow > 1 else 0
+        self._planned, end_ms = stretch(plan(scenario, seed), scenario.duration_ms, self._extra_ms)
+        self.scenario = replace(scenario, duration_ms=end_ms)
+        self._readiness = PlayReadiness(paths)
+        self._faults: list[Fault] = []
+        self._recovered: dict[str, str] | None = None
+        """The endpoints of the nodes that have caught up; None until they were waited for."""
+        self._doubts: list[str] = []
+        load = scenario.load
+        prefix = (REDIS_PREFIX if load.protocol == "redis" else "") + load.prefix
+        self._changes = ChangeWatch(cluster.client_endpoints, prefix, self._key_file)
+        process = identify(os.getpid())
+        assert process is not None, "this process runs"
+        self._lock = threading.Lock()
+        self._published = PlayState(
+            name=scenario.name,
+            process=process,
+            run_id=state.run_id,
+            caption=scenario.about,
+            steps=len(self._planned),
+            next_step=describe_next(find_next(self._planned, [])),
+            prefix=load.prefix if load.clients else "",
+        )
+
+    def perform(self, note: Callable[[str], None]) -> Results:
+        """Run the load with its faults, judge the history, and clean up."""
+        nodes = self.cluster.state.nodes
+        with CleanupStack() as undoing:
+            undoing.callback(self._changes.close)
+            publish(self._paths, self._published)
+            undoing.push(
+                lambda _kind, error, _trace: self._end_early(error, note) if error else None
+            )
+            undoing.callback(self._log.stop)
+            self.observer.begin(self.scenario, self.seed)
+            self._log.start([node.events for node in nodes], self._key_file)
+            try:
+                self._changes.start()
+            except RequestError as error:
+                raise TryAgain(f"nothing was played: {error}", hint=f"{PROGRAM} status") from error
+            results = self._run_load()
+            doubts = [*self._doubts, *filter(None, [self._clean_up()])]
+            results = replace(results, judgement=results.judgement.with_doubts(doubts))
+            self._save_recording()
+            command = "chaos play" if results.has_load else "chaos play --no-load"
+            self._save_results(results, command, [node.name for node in nodes])
+            self._publish(
+                phase="finished",
+                verdict="violated" if results.missed else results.judgement.verdict,
+                sentence=" ".join([*results.missed, results.judgement.sentence]),
+            )
+        return results
+
+    def _clean_up(self) -> str:
+        """Remove the faults and keys; return what is left, and why."""
+        try:
+            undo_listed_faults(self._paths)
+            if self._recovered is None:
+                with suppress(NoQuorum):
+                    self._readiness.await_recovery()
+            delete_keys(self._paths, self._published.prefix)
+        except OrchestratorError as error:
+            return f"the clean-up is incomplete ({error}); `{PROGRAM} chaos repair` completes it"
+        self._publish(is_cleaned_up=True)
+        return ""
+
+    def _end_early(self, error: BaseException, note: Callable[[str], None]) -> None:
+        note("the play ends early; waiting for the nodes, and cleaning up")
+        why = str(error) if isinstance(error, OrchestratorError) else "it was interrupted"
+        outcome = self._clean_up() or "its faults are undone, and none of its keys is left"
+        sentence = f"Ended early: {why}; {outcome}."
+        self._publish(phase="interrupted", sentence=sentence, next_step="", waits_for_enter=False)
+        note(outcome)
+        self._save_recording()
+        files.write_broken_off(
+            self.folder, name=self.scenario.name, seed=self.seed, sentence=sentence
+        )
+
+    def _publish(self, **changes: Any) -> None:
+        with self._lock, suppress(DiskFull, OSError):  # Faults must be undone in any case.
+            self._published = replace(self._published, **changes)
+            publish(self._paths, self._published)
+
+    def _on_fault(self, fault: Fault) -> None:
+        next_step = describe_next(find_next(self._planned, self._faults))
+        if fault.undone_ms is not None:
+            self._publish(step=describe_end(fault), next_step=next_step)
+        else:
+            step = "run a command" if fault.action == "run" else describe(fault)
+            caption = "" if fault.skipped else fault.caption
+            self._publish(number=fault.number, step=step, caption=caption, next_step=next_step)
+        self.observer.fault(fault)
+
+    def _start_injector(self, _undoing: CleanupStack, /) -> FaultInjector:
+        environment = {
+            ENDPOINTS_VARIABLE: ",".join(self.cluster.client_endpoints),
+            KEY_VARIABLE: self._key_file,
+            FILE_VARIABLE: str(self._paths.file or ""),
+        }
+        faults = PlayInjector(
+            self.cluster,
+            random_for_targets(self.seed),
+            self._on_fault,
+            self._log.add_fault,
+            partial(self._commands.start, environment=environment),
+            hold=self._log.hold,
+        )
+        self._faults = faults.faults
+        return faults
+
+    def _drive(self, faults: FaultInjector, load: Workload) -> None:
+        if self._extra_ms:
+            self.observer.say(f"slow motion: each fault gets {self._extra_ms / 1_000:g} s more")
+        drive(
+            faults,
+            self._planned,
+            began_ms=self._log.zero_ms,
+            end_ms=self.scenario.duration_ms,
+            go_on=lambda now_ms: self._require_same_run() and self._go_on(load, now_ms),
+            notify=self.observer.say,
+            readiness=self._readiness,
+        )
+
+    def _require_same_run(self) -> bool:
+        if self.cluster.state.run_id != self._published.run_id:
+            raise NoCluster("the cluster was stopped during the play", hint=f"{PROGRAM} status")
+        return True
+
+    def _heal(self, faults: FaultInjector) -> bool:
+        self.observer.say("the last step is done; undoing the remaining faults of the scenario")
+        faults.undo_all()
+        self._publish(phase="checking", next_step="")
+        try:
+            view = self._readiness.await_recovery()
+        except OrchestratorError as error:
+            self._recovered = {}
+            if not isinstance(error, NoQuorum):
+                raise
+            self._doubts.append(error.message)
+            return False
+        self._recovered = {node.name: node.client for node in view.nodes}
+        ready = join_names(self._recovered)
+        self.observer.say(f"ready: {ready}; {view.leader} leads in term {view.term}")
+        return True
+
+    def _final_members(self) -> dict[str, str]:
+        return self._recovered or {}
+
+    def _verify(self, history: History, ignored: Container[Text] = ()) -> Verified:
+        """Check the history. What a full cache or other clients may have caused is undecided."""
+        if any(operation.error == OverQuota.code for operation in history.operations):
+            expect = self.scenario.expect.without_requests()
+            if expect != self.scenario.expect:
+                self._doubts.append("the cache was full, so the limits for requests do not apply")
+            self.scenario = replace(self.scenario, expect=expect)
+        verified = super()._verify(history, ignored)
+        if verified.verdict is Verdict.VALID:
+            return verified
+        disturbed = self._changes.find_disturbed(history.operations)
+        suspect = {fault.key for fault in verified.check.faults}
+        suspect.update(breach.key for breach in verified.check.breaches)
+        if not (excused := suspect if disturbed is None else suspect & disturbed):
+            return verified
+        self._doubts.append(
+            f"{counted(len(excused), 'key')} of the load could not be checked, because an eviction "
+            "or another client may have interfered"
+        )
+        if disturbed is None:
+            disturbed = {*suspect, *by_key(simplify(history.operations))}
+        verified = super()._verify(history, disturbed)
+        if verified.verdict is Verdict.VALID:
+            return replace(verified, check=replace(verified.check, verdict=Verdict.UNKNOWN))
+        return verified
+
+
+class _SteppedPlay(_Play):
+    """A play in which each step and each undoing waits for Enter, instead of its time."""
+
+    def _drive(self, faults: FaultInjector, load: Workload) -> None:
+        def go_on() -> bool:
+            load.check()
+            faults.check()
+            return self._require_same_run()
+
+        with faults.undoing_in_time():  # No fault has a time, but commands may end faults.
+            while upcoming := self._find_next():
+                self._await_enter(describe_next(upcoming), load, go_on)
+                if isinstance(upcoming, Fault):
+                    faults.undo(upcoming)
+                else:
+                    due = replace(upcoming, step=replace(upcoming.step, for_ms=None))
+                    execute(faults, due, self._readiness, go_on, self.observer.say)
+
+    def _find_next(self) -> ScheduledStep | Fault | None:
+        has_cuts = FaultFile(self._paths).faults.owned_by(OWNER).link_state().cuts
+        is_blocked = bool(has_cuts or self.cluster.status().obstacle())
+        return find_next(self._planned, self._faults, is_blocked=is_blocked)
+
+    def _await_enter(self, next_step: str, load: Workload, go_on: Callable[[], bool]) -> None:
+        self._publish(next_step=next_step, waits_for_enter=True)
+        self.observer.prompt(f"press Enter to {next_step}")
+        pause_at = time.monotonic() + RECORDED_SECONDS + self._extra_ms / 1_000
+        with ExitStack() as pause:
+            while go_on() and not read_enter(FOLLOW_SECONDS):
+                if time.monotonic() >= pause_at and not load.recorder.is_paused:
+                    pause.enter_context(self._log.sparse())
+                    pause.callback(load.recorder.resume)
+                    load.recorder.pause()
+        self._publish(waits_for_enter=False)
+        time.sleep(LEAD_SECONDS)

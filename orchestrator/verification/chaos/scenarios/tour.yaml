@@ -1,0 +1,39 @@
+# A failover demo for the live page:  bin/cluster up && bin/cluster chaos play tour
+# The captions say what is done and what to look at. The page shows what really happens.
+name: tour
+about: "Four failures under load: a follower, the leader, the network, and the majority."
+duration: 62s
+cluster:
+  nodes: 3
+load:
+  clients: 4
+  rate: 100/s
+steps:
+  - at: 5s
+    kill: one-follower
+    when: ready
+    say: A follower is killed. Watch whether the other two nodes keep committing writes.
+  - at: 12s
+    start: down
+    say: The follower is started again. Compare its log with the leader's.
+  - at: 18s
+    kill: leader
+    when: ready
+    say: The leader is killed. Watch the term, and who asks for votes.
+  - at: 26s
+    start: down
+    say: The old leader is started again. Look at the role that it takes.
+  - at: 32s
+    isolate: leader
+    when: ready
+    say: The leader is cut off from the others. Watch which side commits writes.
+  - at: 40s
+    heal: all
+    say: The links are restored. Watch the term of the node that was cut off.
+  - at: 46s
+    kill: followers
+    when: ready
+    say: Both followers are killed. Watch whether one node of three commits anything.
+  - at: 54s
+    start: down
+    say: Both nodes are started again. Watch for a leader, and then for the verdict.
