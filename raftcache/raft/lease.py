@@ -44,7 +44,9 @@ def send_vote(state: RaftState, response: RequestVoteResponse, *, transfer: bool
 
     To refuse the vote instead would cost an election timeout, because the request is not repeated.
     """
-    if response.vote_granted and (is_bound(state, transfer=transfer) or _is_slowed(state)):
+    # If an earlier vote still waits, its candidate may have a shorter timeout, and never win.
+    is_slowed = _is_slowed(state) and state.promise.held_vote is None
+    if response.vote_granted and (is_bound(state, transfer=transfer) or is_slowed):
         state.promise.held_vote = response
     else:
         state.after_persist.append(response)
