@@ -105,7 +105,10 @@ def execute(
     wait = _await_ready(faults, due, readiness, go_on, notify, limit_ms=limit_ms)
     if wait is None:
         return None
-    if wait.view is None:
+    if wait.view is None and limit_ms == left_ms:
+        why = f"it needed {wait.reason}, but the time for all waits of the run was used up"
+        faults.skip(due, why, wait)
+    elif wait.view is None:
         faults.skip(due, f"it waited {wait.ms / 1_000:.0f} s for {wait.reason}", wait)
     else:
         faults.fire(due, wait)

@@ -242,12 +242,7 @@ def _load_rows(results: Results, windows_max: int | None) -> list[str]:
         )
     if writes.twice:
         rows += summary_row("twice", f"{writes.twice:,}", "applied more than once")
-    for number, window in enumerate(results.windows[:windows_max]):
-        name = "" if number else "unavailable"
-        rows += summary_row(name, f"{window.ms:,.0f} ms", _cause(window))
-    if windows_max is not None and len(results.windows) > windows_max:
-        more = f"and {len(results.windows) - windows_max} times more, in {SUMMARY}"
-        rows += summary_row("", "...", more)
+    rows += outage_rows(results.windows, windows_max)
     if not results.windows:
         longest = f"{results.longest_gap_ms:,.0f} ms"
         rows += summary_row("unavailable", longest, "at most, between two acknowledged writes")
@@ -257,6 +252,19 @@ def _load_rows(results: Results, windows_max: int | None) -> list[str]:
     if results.unrecorded_s:
         note = "of the load, during long waits for Enter"
         rows += summary_row("not recorded", f"{results.unrecorded_s:,.1f} s", note)
+    return rows
+
+
+def outage_rows(windows: Sequence[Window], limit: int | None) -> list[str]:
+    """Return the longest times without an acknowledged write, in the order of time."""
+    by_length = sorted(windows, key=lambda window: -window.ms)
+    shown = sorted(by_length[:limit], key=lambda window: window.begin_s)
+    rows: list[str] = []
+    for window in shown:
+        rows += summary_row("" if rows else "unavailable", f"{window.ms:,.0f} ms", _cause(window))
+    if rest := by_length[len(shown) :]:
+        more = f"and {len(rest):,} more of at most {rest[0].ms:,.0f} ms, in {SUMMARY}"
+        rows += summary_row("", "...", more)
     return rows
 
 

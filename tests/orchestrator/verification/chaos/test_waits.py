@@ -119,7 +119,8 @@ def test_each_wait_and_all_waits_together_are_bounded(world):
 
     assert log[0][0] == 1_000 + WAIT_MS_MAX
     assert [reason for _, _, reason in log] == [
-        f"it waited {seconds} s for n3 to catch up" for seconds in (30, 30, 5, 0)
+        *["it waited 30 s for n3 to catch up"] * 2,
+        *["it needed n3 to catch up, but the time for all waits of the run was used up"] * 2,
     ]
 
 
