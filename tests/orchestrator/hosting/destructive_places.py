@@ -115,7 +115,7 @@ PLACES = [
             "orchestrator/cli/first_process": 1,
             "orchestrator/hosting/credentials": 2,
             "orchestrator/hosting/folder/fault_file": 1,
-            "orchestrator/hosting/folder/node_settings": 1,
+            "orchestrator/hosting/folder/node_settings": 3,
             "orchestrator/hosting/folder/paths": 2,
             "orchestrator/hosting/folder/state": 2,
             "orchestrator/hosting/processes/job_marks": 1,
