@@ -61,8 +61,9 @@ class PlayReadiness(Readiness):
         self._paths = paths
         state = load_existing(paths)
         self.patience = max(1.0, state.slowness / _SLOWNESS_WITHIN_LIMITS)
-        running = observe_once(paths, state).running
-        self._absent = {node.name for node in state.nodes}.difference(running)
+        view = observe_once(paths, state)
+        self._absent = {node.name for node in state.nodes}.difference(view.running)
+        self._was_ready = view.ready
 
     def find_missing(self, view: ClusterView, faults: FaultList) -> str:
         """Return what a step has to wait for, if anything."""
@@ -72,7 +73,7 @@ class PlayReadiness(Readiness):
         """Wait until the nodes have caught up, as far as others allow; return only these nodes.
 
         Raises:
-            NoQuorum: they have not, and others have injected faults.
+            NoQuorum: they have not, but the cause may be older than the play, or a fault of others.
             CheckFailed: they have not, although there is no fault.
         """
         state = load_existing(self._paths)
@@ -87,7 +88,9 @@ class PlayReadiness(Readiness):
                 if not (missing := self.find_missing(view, faults)):
                     return self._expected(view, faults)
         problem = f"the play has waited {seconds:g} s for {missing}"
-        raise NoQuorum(f"other faults remain, and {problem}") if faults else CheckFailed(problem)
+        if faults or not self._was_ready:
+            raise NoQuorum(f"{problem}, but the cluster has had other faults")
+        raise CheckFailed(problem)
 
     def _expected(self, view: ClusterView, faults: FaultList) -> ClusterView:
         self._absent.difference_update(view.statuses)

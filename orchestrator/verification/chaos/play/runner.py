@@ -26,7 +26,7 @@ from raftcache.gateway.access.token_file import TokenFile
 from raftcache.monitoring.play import PlayState
 
 from ....display import counted
-from ....errors import NoCluster, NoQuorum, OrchestratorError, TryAgain
+from ....errors import NoCluster, NoQuorum, OrchestratorError, TryAgain, UsageError
 from ....files import DiskFull, write_private
 from ....hosting.cluster import Cluster
 from ....hosting.config.spec import Spec
@@ -60,6 +60,8 @@ RECORDED_SECONDS = 10.0
 """How long the load is recorded during a wait for Enter. That bounds the memory of a lecture."""
 LEAD_SECONDS = 0.3
 """How long the load is recorded between Enter and the step."""
+LAST_CAPTION_SECONDS = 8.0
+"""How long the caption of the last step stays before the verdict, unless Enter is pressed."""
 SLOW_ELECTIONS = 2
 """In slow motion, each fault gets the time for this many elections: the vote may be split."""
 
@@ -145,7 +147,11 @@ class _Play(ScenarioRun):
                 raise TryAgain(f"nothing was played: {error}", hint=f"{PROGRAM} status") from error
             results = self._run_load()
             doubts = [*self._doubts, *filter(None, [self._clean_up()])]
-            results = replace(results, judgement=results.judgement.with_doubts(doubts))
+            unexplained = "no fault of the scenario was near"
+            windows = [replace(each, cause=each.cause or unexplained) for each in results.windows]
+            results = replace(
+                results, windows=windows, judgement=results.judgement.with_doubts(doubts)
+            )
             self._save_recording()
             command = "chaos play" if results.has_load else "chaos play --no-load"
             self._save_results(results, command, [node.name for node in nodes])
@@ -295,6 +301,9 @@ class _SteppedPlay(_Play):
                 else:
                     due = replace(upcoming, step=replace(upcoming.step, for_ms=None))
                     execute(faults, due, self._readiness, go_on, self.observer.say)
+        if self._published.caption and self._faults and self._faults[-1].undone_ms is None:
+            with suppress(UsageError):  # Nothing depends on further input.
+                read_enter(LAST_CAPTION_SECONDS)
 
     def _find_next(self) -> ScheduledStep | Fault | None:
         has_cuts = FaultFile(self._paths).faults.owned_by(OWNER).link_state().cuts

@@ -1,0 +1,102 @@
+"""The rules of `chaos play` that need no cluster."""
+
+import pytest
+
+from orchestrator.errors import BadConfiguration
+from orchestrator.verification.chaos.injection.record import Fault
+from orchestrator.verification.chaos.load.recording import HistoryRecorder
+from orchestrator.verification.chaos.parser import parse_scenario, read_scenario
+from orchestrator.verification.chaos.play.admission import why_memory_is_lost, why_temporary
+from orchestrator.verification.chaos.play.pace import describe_next, find_next, stretch
+from orchestrator.verification.chaos.reporting.event_log import SPARSE_EVENTS_MAX, EventLog
+from orchestrator.verification.chaos.reporting.outages import gaps_ms
+from orchestrator.verification.chaos.scenario import SHIPPED, plan, shipped
+
+
+def planned(steps):
+    return plan(parse_scenario(f"steps: [{steps}]".encode()), 1)
+
+
+def test_shipped_scenarios_that_need_a_temporary_cluster():
+    refused = {name for name in shipped() if why_temporary(read_scenario(SHIPPED / f"{name}.yaml"))}
+
+    assert refused == {"damaged-disks", "redis-jobs", "replace-every-node", "work-queue"}
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_lost"),
+    [
+        ("{at: 1s, kill: leader}, {at: 2s, pause: all}, {at: 3s, isolate: all}", False),
+        ("{every: 2s, kill: leader, for: 2s, when: ready}", False),
+        ("{every: 2s, restart: one, when: ready}", False),
+        ("{at: 1s, kill: n1}, {at: 2s, start: down}, {at: 3s, kill: n2, when: ready}", False),
+        ("{every: 2s, kill: leader, for: 2001ms, when: ready}", True),
+        ("{every: 9s, kill: leader, for: 1s}", True),
+        ("{at: 1s, kill: n1}, {at: 9s, stop: n2, when: ready}", True),
+        ("{at: 1s, kill: 'leader,n1'}", True),
+        ("{at: 1s, stop: followers}", True),
+        ("{at: 1s, restart: majority}", True),
+    ],
+)
+def test_faults_that_could_lose_three_nodes_in_memory(steps, is_lost):
+    assert bool(why_memory_is_lost(planned(steps), ["n1", "n2", "n3"], spare=1)) == is_lost
+
+
+def test_a_scenario_without_a_size_takes_the_running_nodes():
+    members = ["n2", "n7"]
+
+    assert parse_scenario(b"steps: [{at: 1s, kill: n7}]", members=members).nodes == 2
+    assert parse_scenario(b"cluster: {nodes: 3}\nsteps: []", members=members).nodes == 3
+    with pytest.raises(BadConfiguration, match="no node is called 'n1'"):
+        parse_scenario(b"steps: [{at: 1s, kill: n1}]", members=members)
+
+
+@pytest.mark.parametrize("caption", ["''", "x" * 201, r'"\e[2J"', r'"\x9b2J"', "[a]"])
+def test_a_caption_is_short_text(caption):
+    assert planned(f"{{at: 1s, kill: n1, say: {'x' * 200}}}")
+    with pytest.raises(BadConfiguration):
+        planned(f"{{at: 1s, kill: n1, say: {caption}}}")
+
+
+def test_slow_motion_adds_time_after_each_fault_and_keeps_overlaps():
+    steps = planned("{at: 1s, kill: n1, for: 3s}, {at: 2s, pause: n2}, {at: 5s, resume: n2}")
+
+    slow, end_ms = stretch(steps, 6_000, 10_000)
+
+    times = [(due.at_ms, due.step.for_ms) for due in slow]
+    assert (times, end_ms) == ([(1_000, 23_000), (12_000, None), (25_000, None)], 26_000)
+    assert stretch(steps, 6_000, 0) == (steps, 6_000)
+
+
+@pytest.mark.parametrize(
+    ("length", "is_blocked", "expected"),
+    [("1s", False, "undo kill n1"), ("2s", False, "pause n2"), ("2s", True, "undo kill n1")],
+)
+def test_the_order_of_steps_and_undoings(length, is_blocked, expected):
+    steps = planned(f"{{at: 0s, kill: n1, for: {length}}}, {{at: 1s, pause: n2, when: ready}}")
+    kill = Fault(
+        number=1, line=1, action="kill", selector="n1", targets=["n1"], planned_ms=0, at_ms=0
+    )
+
+    assert describe_next(find_next(steps, [kill], is_blocked=is_blocked)) == expected
+
+
+def test_a_pause_of_the_recording_takes_one_period_and_is_no_outage():
+    recorder = HistoryRecorder()
+    recorder.pause()
+    for _ in range(100):
+        recorder.note_unrecorded_write()
+
+    ((first, last),) = recorder.unrecorded_ms
+    assert gaps_ms([], 0, last + 1, recorder.unrecorded_ms) == [(0, first), (last, last + 1)]
+
+
+@pytest.mark.parametrize(("terms", "kept"), [([1] * 50, 1), (range(1_100), SPARSE_EVENTS_MAX)])
+def test_events_during_a_long_wait_are_bounded(terms, kept):
+    log = EventLog()
+    with log.sparse():
+        for term in terms:
+            log._receive({"t_ms": 1, "node": "n1", "kind": "commit", "term": term, "index": 1})
+    log.stop()
+
+    assert len(log.events) == kept
