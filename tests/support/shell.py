@@ -94,21 +94,24 @@ class Shell:
         weakref.finalize(self, ports.close)
         return ports.base
 
-    def start(self, *arguments: str) -> "subprocess.Popen[str]":
+    def start(self, *arguments: str, stdin: int | None = None) -> "subprocess.Popen[str]":
         """Start a command."""
         return subprocess.Popen(
             [self._python, *_COMMAND_LINE, *arguments],
             cwd=self.folder,
             env={**os.environ, "PYTHONPATH": str(self.root)},
+            stdin=stdin,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
         )
 
     @contextlib.contextmanager
-    def running(self, *arguments: str) -> Iterator["subprocess.Popen[str]"]:
+    def running(
+        self, *arguments: str, stdin: int | None = None
+    ) -> Iterator["subprocess.Popen[str]"]:
         """Start a command for a block, and kill it at the end unless it has ended."""
-        with self.start(*arguments) as process:
+        with self.start(*arguments, stdin=stdin) as process:
             try:
                 yield process
             finally:

@@ -8,7 +8,7 @@ import msgspec
 from raftcache.common.process.environment import RUN_ID_VARIABLE, read_variable
 
 FAULT_FILE: Final = "faults.json"
-"""The name of the file with the :class:`StoredRules`, beside the settings of the nodes."""
+"""The name of the file, beside the settings of the nodes."""
 
 
 class _ProcessFault(msgspec.Struct):

@@ -27,6 +27,7 @@ from raftcache.status import Status
 
 from .incidents import Incidents
 from .logs import LogFollower, failure_of, log_paths
+from .play import shown_play
 from .processes import UNKNOWN, ProcessChange, ProcessState, ProcessWatch, process_state
 
 TOPICS = (b"raft", b"live")
@@ -213,6 +214,7 @@ class _Collector:
         """The process changes whose time is not known yet."""
         self._shown: dict[str, ProcessState] = {}
         self._members_ms = 0.0
+        self._play: dict[str, Any] | None = None
 
     def connect(self) -> None:
         """Receive from the present nodes."""
@@ -269,6 +271,9 @@ class _Collector:
                 self._held.append(event)
                 self._note(event, now_ms)
         self._held += [event for log in self._logs for event in log.new_events()]
+        if (play := shown_play()) != self._play:
+            self._play = play
+            self._members_ms = 0.0
         until_ms = self._add_process_changes(now_ms, self._complete_until(now_ms))
         if not self._changes and now_ms >= self._members_ms + MEMBERS_MS:
             self._held.append(self._members(now_ms, now_ms))
@@ -370,4 +375,5 @@ class _Collector:
             "has_logs": bool(self._logs),
             "gateway": self._own_process.describe(self._context.settings),
             "incidents": self._incidents.count,
+            "play": self._play,
         }

@@ -75,6 +75,8 @@ class _NodeHistory:
         self._was_voter = False
         self._fault = ""
         self._silent_ms: float | None = None
+        self._starting_ms: float | None = None
+        """When its new process began. The node may vote before it publishes its state."""
         self._alarms: dict[str, str] = {}
         self._client_faults = ""
 
@@ -104,7 +106,8 @@ class _NodeHistory:
         before = self._fault
         self._fault = "" if change is None else change.what
         if self._fault != before:
-            yield change or _OUT_OF[before], at_ms
+            yield (change, at_ms) if change else (_OUT_OF[before], self._starting_ms or at_ms)
+        self._starting_ms = (self._starting_ms or at_ms) if node.state == "starting" else None
 
     def _client_changes(self, node: NodeHealth) -> Iterator[_Change]:
         before, self._client_faults = self._client_faults, node.client_faults

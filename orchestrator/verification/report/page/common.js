@@ -5,7 +5,8 @@ const run = JSON.parse(document.getElementById("run").textContent);
 
 const byId = (id) => document.getElementById(id);
 const seconds = (ms) => `${(ms / 1000).toFixed(3)} s`;
-const milliseconds = (ms) => `${Math.round(ms).toLocaleString("en")} ms`;
+const WHOLE = { maximumFractionDigits: 0, roundingMode: "halfEven", signDisplay: "negative" }; // as Python rounds the summary
+const milliseconds = (ms) => `${Number(ms.toFixed(2)).toLocaleString("en", WHOLE)} ms`;
 const element = (name, text, parent) => {
   const made = document.createElement(name);
   made.textContent = text;

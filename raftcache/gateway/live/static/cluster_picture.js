@@ -172,7 +172,8 @@ function isObstructed({ from, to }, view) {
 function noteOf(node, view) {
   const votes = `${node.votes.length} of ${view.quorum} ${node.role === "pre_candidate" ? "pre-votes" : "votes"}`;
   if (node.votes.length && node.condition !== "cut off") return { rank: 0, text: votes, style: "strong" };
-  if (node.label) return { rank: node.role === "leader" ? 0 : 1, text: node.label, style: `strong ${signOfCondition(node.condition).tone}` };
+  const term = node.label === "cut off" && view.nodes.length <= 3 ? `, term ${node.term}` : ""; // larger groups have no room
+  if (node.label) return { rank: node.role === "leader" ? 0 : 1, text: node.label + term, style: `strong ${signOfCondition(node.condition).tone}` };
   if (node.client_faults) return { rank: 1, text: `clients: ${node.client_faults}`, style: "strong warn" };
   if (node === view.leader) return { rank: 0, text: view.nodes.length > FEW_NODES ? "leader" : `term ${node.term}`, style: "strong" };
   return { rank: 2, text: node.isUp && view.nodes.length <= FEW_NODES ? `term ${node.term}` : "", style: "" };

@@ -25,9 +25,10 @@ export function drawHeader(page, view) {
   drawWarnings(page, view);
 }
 
-/* Only the present state of a live cluster can be repaired. */
-function drawAdvice(page, { next_command = "", advice = [] }) {
-  const command = page.isPast || page.isRecording ? "" : next_command;
+/* Only the present state of a live cluster can be repaired. A play undoes its faults itself. */
+function drawAdvice(page, { t, next_command = "", advice = [] }) {
+  const isPlaying = page.recording.playAt(t)?.phase === "playing";
+  const command = page.isPast || page.isRecording || isPlaying ? "" : next_command;
   write(set(byId("next-command"), { title: advice.join("\n") }), command).hidden = !command;
 }
 

@@ -13,17 +13,20 @@ import { mount } from "./mounts.js";
 import { NodeTable } from "./node_table.js";
 import { PageContext } from "./page_context.js";
 import { BACKLOG_CHARTS, CACHE_CHARTS, CLUSTER_CHARTS, Plots, TRAFFIC_CHARTS } from "./plots.js";
+import { ScenarioBanner } from "./scenario.js";
 import { Selection } from "./selection.js";
 import { TimeControls } from "./time_controls.js";
 
 const IDLE_FRAME_MS = 20; // heartbeats never end, so they get half the frames
 const TEXTS_MS = 100;
 const CHARTS_MS = 1000;
+const SCENARIO_SPAN_MS = 120000; // in the chart of an hour, the steps of a scenario could not be told apart
 const SLOWEST_WITH_SAMPLES = 0.05;
 
 const page = new PageContext();
 const selection = new Selection(page);
 const controls = new Controls(page, selection);
+const scenario = new ScenarioBanner(page);
 const time = new TimeControls(page);
 const ring = new ClusterPicture(byId("ring"), selection);
 const log = new LogPicture(byId("log"));
@@ -76,6 +79,7 @@ function drawPicture(view) {
 
 function drawTexts(view) {
   drawHeader(page, view);
+  scenario.draw(view.t);
   time.draw(view);
   controls.draw(view);
   selection.draw(view);
@@ -88,7 +92,7 @@ function drawTexts(view) {
 
 function drawCharts(view) {
   time.drawAxis();
-  for (const group of plots[page.tab] ?? []) group.draw(page.recording, view);
+  for (const group of plots[page.tab] ?? []) group.draw(page.recording, view, scenario.isShown ? SCENARIO_SPAN_MS : undefined);
   if (page.tab === "logs") lines.draw(view.t);
 }
 

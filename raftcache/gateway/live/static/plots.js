@@ -48,10 +48,10 @@ export class Plots {
     this.charts = kinds.map((kind) => ({ kind, chart: new Chart(place, kind) }));
   }
 
-  draw(recording, view) {
+  draw(recording, view, span_ms = KEPT_MS) {
     const { loads, feed } = recording;
     const to = view.t;
-    const points = loads.slice(countUntil(loads, to - KEPT_MS), countUntil(loads, to));
+    const points = loads.slice(countUntil(loads, to - span_ms), countUntil(loads, to));
     const from = Math.min(points[0]?.t_ms ?? to, to - SPAN_MS_MIN);
     const marks = feed.filter((event) => event.is_fault && event.t_ms >= from && event.t_ms <= to).map((event) => event.t_ms);
     const gaps = recording.periods().filter((period) => signOfVerdict(period.verdict).tone === "bad" && period.to > from && period.from < to);

@@ -16,7 +16,7 @@ export const VALID_MS = 5000; // the gateway repeats `health` and `load` every s
 const DATE = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
 const LOG_ENTRIES = 12; // as many as a state has
 const CANDIDATES = new Set(["candidate", "pre_candidate"]);
-const LISTS = { health: "healths", load: "loads", members: "members", vote_granted: "votes", history: "feed", election: "feed", transfer: "feed" };
+const LISTS = { health: "healths", load: "loads", members: "members", fault: "faults", vote_granted: "votes", history: "feed", election: "feed", transfer: "feed" };
 const LISTS_OF_NODE = { state: "states", status: "statuses", role: "roles" };
 const NO_HEALTH = { verdict: "unknown", summary: "", tolerance: "", leader: null, may_fail: null, quorum: null, groups: [], links: [] };
 
@@ -148,6 +148,19 @@ export class Recording {
     }));
     const gateway = members?.gateway && { ...members.gateway, isUp: isKnown && Math.abs(t - members.t_ms) < VALID_MS };
     return { ...(health ?? NO_HEALTH), t, nodes, gateway, load: (health && load) || {}, leader: nodes.find((node) => node.id === health?.leader) ?? null };
+  }
+
+  /* Returns the state of the scenario that was played at a time, or null. The `events.jsonl` of a chaos run
+     has no such states, but its faults may have captions. */
+  playAt(t, mayBeOld = false) {
+    const members = lastUntil(this.members, t);
+    if (members) return mayBeOld || t - members.t_ms < VALID_MS ? members.play ?? null : null;
+    if (!this.faults.some(({ fault }) => fault?.caption)) return null;
+    const steps = this.faults.filter(({ fault }) => fault && !fault.skipped);
+    const number = countUntil(steps, t);
+    const [present, next] = [steps[number - 1]?.fault, steps[number]?.fault];
+    const describe = (fault) => fault && `${fault.action} ${fault.targets.join(", ")}`;
+    return { name: "scenario", phase: "playing", number, steps: steps.length, caption: present?.caption, step: describe(present), next_step: describe(next) ?? "the end" };
   }
 
   /* Adds to the judgement of a node what it has last reported. */

@@ -123,3 +123,11 @@ def test_changes_that_never_settle_are_listed_nevertheless():
 
     assert history.take(COLLECT_MS_MAX + 99) == []
     assert history.take(COLLECT_MS_MAX + 100)[0].t_ms == 100
+
+
+def test_a_node_runs_again_from_the_start_of_its_process():
+    history = History()
+    for at_ms, state in enumerate([{}, "killed", "starting", "starting", {}]):
+        history.add(at_ms, judged(3, n2=state))
+
+    assert [(line.t_ms, line.what) for line in history.take(1e9)] == [(1, "down"), (2, "started")]
