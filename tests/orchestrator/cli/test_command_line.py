@@ -98,7 +98,7 @@ def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> Non
         ),
         (["link", "a", "b", "--drop", "1", "--type", "Vote"], "argument --type: no message is"),
         (["kill"], "the following arguments are required: NODES"),
-        (["chaos"], "the following arguments are required: run|list"),
+        (["chaos"], "the following arguments are required: run|play|repair|list|show"),
         (["queue", "mail", "retry", "--limit", "5"], "--limit is only for lists"),
         (["queue", "mail", "clear", "--namespace", "a:", "1"], "`clear` deletes all jobs, and"),
         (["inspect", "hot", "--limit", "5", "user:"], "only `inspect memory` takes a PREFIX"),
