@@ -105,6 +105,7 @@ def test_pops_share_a_commit_in_the_order_of_their_arrival(cluster, database):
 
 @pytest.mark.parametrize("database", [0, JOBS])
 def test_an_acknowledgement_shares_the_next_commit(cluster, monkeypatch, database):
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", 0)
     monkeypatch.setattr(unacknowledged, "COLLECT_SECONDS", BOUND_S)
     wire = cluster.connect(database)
     run(wire, "RPUSH q 1; BLPOP q 0")

@@ -1,0 +1,182 @@
+"""When delivered pops are acknowledged, and which elements return if the gateway dies earlier."""
+
+import pytest
+
+from raftcache.common.system.tcp_keepalive import reset_on_close
+from raftcache.gateway.redis.blocking import unacknowledged
+from raftcache.gateway.redis.commands.collections.blocking_pops import ROWS
+from raftcache.gateway.redis.execution.dispatch import POPS
+from raftcache.operations import HELD_PREFIX
+from raftcache.store.state.sessions import SessionLimits
+from tests.support.redis_cluster import JOBS, OK, Cluster, operations_in, run, send
+from tests.support.redis_gateway import command
+from tests.support.waiting import wait_until
+
+KEEP_SECONDS = 10_000
+FILL = "RPUSH list 1 2 3; ZADD sorted 1 a 2 b 3 c"
+READ = "LRANGE list 0 -1; ZRANGE sorted 0 -1 WITHSCORES"
+BLOCKING_POPS = [
+    *("BLPOP list 0", "BRPOP list 0", "BLMPOP 0 1 list LEFT COUNT 2"),
+    *("BZPOPMIN sorted 0", "BZPOPMAX sorted 0", "BZMPOP 0 1 sorted MIN COUNT 2"),
+]
+BLOCKING_MOVES = ["BLMOVE list other LEFT LEFT 0", "BRPOPLPUSH list other 0"]
+PLAIN_POPS = [
+    *("LPOP list", "RPOP list", "LMPOP 1 list LEFT", "LMOVE list other LEFT LEFT", "SPOP set"),
+    *("RPOPLPUSH list other", "ZPOPMIN sorted", "ZPOPMAX sorted", "ZMPOP 1 sorted MIN"),
+]
+
+
+@pytest.fixture(autouse=True)
+def _long_time_limit(monkeypatch):
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", KEEP_SECONDS)
+
+
+@pytest.fixture
+def worker(cluster):
+    """Return a connection that has popped the only job."""
+    return take_job(cluster)
+
+
+def take_job(cluster, database=JOBS):
+    wire = cluster.connect()
+    assert run(wire, f"SELECT {database}; RPUSH jobs 1; BLPOP jobs 0")[-1] == command("jobs", 1)
+    return wire
+
+
+def held_keys(cluster):
+    """Return the keys of the unacknowledged pops, after any acknowledgement that is due."""
+    for _ in range(2):
+        cluster.settle()
+        assert cluster.wire.ask("SET", "shares-the-commit", 1) == OK
+    return [key for key in cluster.store.values if key.startswith(HELD_PREFIX)]
+
+
+def end_session(cluster):
+    """End the gateway's session, as the cluster does after the gateway has died."""
+    held_keys(cluster)
+    cluster.store.ask("session_close", session=cluster.writes[-1]["session"])
+
+
+def test_the_examples_cover_all_pops():
+    names = [text.split()[0].lower() for text in BLOCKING_POPS + BLOCKING_MOVES + PLAIN_POPS]
+    assert set(names) == POPS >= {row.name for row in ROWS}
+
+
+@pytest.mark.parametrize("text", BLOCKING_POPS)
+@pytest.mark.parametrize("has_backlog", [False, True])
+def test_delivered_elements_return_if_the_gateway_dies(cluster, text, has_backlog):
+    worker, producer = cluster.connect(JOBS), cluster.connect(JOBS)
+    before = run(cluster.wire, f"{FILL}; {READ}")[2:]
+    if has_backlog:
+        run(producer, FILL)
+    send(worker, text)
+    if not has_backlog:
+        run(producer, f"BLPOP none 0.001; {FILL}")
+    worker.read()
+    assert run(worker, f"HSET started job 1; {READ}")[1:] != before
+
+    end_session(cluster)
+
+    assert run(producer, READ) == before
+
+
+@pytest.mark.parametrize("text", BLOCKING_MOVES)
+def test_a_move_is_not_repeated(cluster, text):
+    run(cluster.connect(JOBS), f"{FILL}; {text}")
+    assert not held_keys(cluster)
+
+
+def test_only_the_last_pop_of_each_connection_returns(cluster):
+    first, second = cluster.connect(JOBS), cluster.connect(JOBS)
+    run(first, "RPUSH jobs 1 2 3 4 5 6; BLPOP jobs 0; BLPOP jobs 0; BLPOP jobs 0")
+    run(second, "BLPOP jobs 0; BLPOP jobs 0")
+    wait_until(lambda: len(held_keys(cluster)) == 2)
+
+    end_session(cluster)
+
+    assert first.ask("LRANGE", "jobs", 0, -1) == command(3, 5, 6)
+
+
+@pytest.mark.parametrize(
+    "text", [*BLOCKING_POPS, *BLOCKING_MOVES, *PLAIN_POPS, "MULTI; LPOP list; EXEC"]
+)
+def test_the_next_pop_acknowledges_even_if_it_finds_nothing(cluster, worker, text):
+    assert held_keys(cluster)
+    send(worker, text)
+    wait_until(lambda: not held_keys(cluster))
+    assert "jobs" not in cluster.names
+
+
+@pytest.mark.parametrize("resets", [False, True])
+def test_a_client_acknowledges_by_closing_its_connection(cluster, worker, resets):
+    assert held_keys(cluster)
+    if resets:
+        reset_on_close(worker.socket)
+    worker.close()
+    wait_until(lambda: not held_keys(cluster))
+    assert "jobs" not in cluster.names
+
+
+def test_a_pop_is_acknowledged_at_the_time_limit(cluster, worker):
+    cluster.advance(0.9 * KEEP_SECONDS)
+    assert held_keys(cluster)
+    cluster.advance(0.1 * KEEP_SECONDS)
+    wait_until(lambda: not held_keys(cluster))
+    assert "jobs" not in cluster.names
+
+
+def test_an_outage_that_outlasts_the_lease_requeues_nothing(cluster, worker):
+    session = cluster.writes[-1]["session"]
+    cluster.lose_majority()
+    cluster.advance(KEEP_SECONDS)
+    cluster.pass_deadlines(2)
+    cluster.recover()
+
+    wait_until(lambda: not any(key.startswith(HELD_PREFIX) for key in cluster.store.values))
+
+    assert cluster.writes[-1]["session"] != session
+    assert "jobs" not in cluster.names
+
+
+def test_a_planned_stop_requeues_nothing(cluster, worker):
+    cluster.gateway.stop()
+    assert not cluster.names
+
+
+def test_a_flush_discards_a_delivered_pop(cluster, worker):
+    assert worker.ask("FLUSHDB") == OK
+    end_session(cluster)
+    assert "jobs" not in cluster.names
+
+
+@pytest.mark.parametrize(("database", "mode"), [(0, "return"), (JOBS, "drop")])
+def test_other_pops_are_acknowledged_after_their_reply(database, mode):
+    with Cluster(unconfirmed_pops=mode) as cluster:
+        take_job(cluster, database)
+        wait_until(lambda: not held_keys(cluster))
+
+
+def test_the_oldest_pop_is_acknowledged_if_too_many_are_kept(cluster, worker, monkeypatch):
+    assert SessionLimits().bound_keys >= 2 * unacknowledged.KEPT_MAX
+    monkeypatch.setattr(unacknowledged, "KEPT_MAX", 2)
+    [oldest] = held_keys(cluster)
+    take_job(cluster)
+    assert oldest in held_keys(cluster)
+    take_job(cluster)
+    wait_until(lambda: oldest not in held_keys(cluster))
+    assert len(held_keys(cluster)) == 2
+
+
+def test_an_acknowledgement_shares_the_request_of_the_next_pop(cluster, monkeypatch):
+    monkeypatch.setattr(unacknowledged, "COLLECT_SECONDS", KEEP_SECONDS)
+    worker = cluster.connect(JOBS)
+    run(worker, "RPUSH jobs 1 2 3 4 5; BLPOP jobs 0")
+    cluster.forget_requests()
+
+    for _ in range(3):
+        cluster.settle()
+        run(worker, "BLPOP jobs 0")
+
+    requests = [[operation["op"] for operation in operations_in(write)] for write in cluster.writes]
+    monkeypatch.setattr(unacknowledged, "COLLECT_SECONDS", 0)
+    assert requests == [["collection", "delete"]] * 3
