@@ -43,7 +43,7 @@ class _NewFiles(storage.OsFiles):
         Path(path).unlink(missing_ok=True)
         handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, self._mode)
         if not self._own:
-            _give_to_owner(handle, Path(path).parent)
+            give_to_owner(handle, Path(path).parent)
         return handle
 
 
@@ -81,12 +81,15 @@ def replace_if_changed(path: Path, data: bytes) -> bool:
     return True
 
 
-def _give_to_owner(handle: int, folder: Path) -> None:
+def give_to_owner(file: int | Path, folder: Path) -> None:
     """Give a file that root creates to the owner of the folder, who must be able to read it."""
     if os.geteuid() == 0:
         owner = folder.stat()
         with suppress(PermissionError):  # some containers forbid it even to root
-            os.fchown(handle, owner.st_uid, owner.st_gid)
+            if isinstance(file, Path):
+                os.lchown(file, owner.st_uid, owner.st_gid)
+            else:
+                os.fchown(file, owner.st_uid, owner.st_gid)
 
 
 def _overwrite(path: Path, data: bytes) -> None:
