@@ -8,7 +8,7 @@ from .libraries import LIBRARIES, KeyPattern, Library
 from .workers import KeyKind, KeyWrite
 
 NAMESPACES_MAX: Final = 32
-"""A library with more namespaces than this counts as in use in their whole databases."""
+"""A library with more namespaces than this counts as in use under every prefix."""
 
 _BY_NAME: Final = {library.name: library for library in LIBRARIES}
 _GENERIC_PATTERNS: Final = [
@@ -22,7 +22,8 @@ _GENERIC_PATTERNS: Final = [
 class LibrariesInUse:
     """The key prefixes under which a key has identified a library.
 
-    Keys include the prefix of their database here, such as ``redis/15/``.
+    A prefix applies in all job databases, because a library may keep its jobs in one database and
+    its results in another. Keys are passed with the prefix of their database (``redis/15/``).
     """
 
     def __init__(self) -> None:
@@ -30,7 +31,10 @@ class LibrariesInUse:
 
     def at(self, key: bytes) -> frozenset[str]:
         """Return the libraries to which a key may belong."""
-        return frozenset([name for name, known in self._prefixes.items() if key.startswith(known)])
+        name = name_of(key)
+        return frozenset(
+            [library for library, known in self._prefixes.items() if name.startswith(known)]
+        )
 
     def may_learn_from(self, key: bytes, key_type: str) -> bool:
         """Return whether a key may identify a further library. This is a fast filter."""
@@ -44,12 +48,12 @@ class LibrariesInUse:
     def add(self, library_name: str, key: bytes) -> None:
         """Record a key that identifies a library. Libraries of later releases are ignored."""
         known = self._prefixes.get(library_name, ())
-        if library_name not in _BY_NAME or key.startswith(known):
-            return
         name = name_of(key)
-        prefix = key.removesuffix(name)
+        if library_name not in _BY_NAME or name.startswith(known):
+            return
+        prefix = b""
         if _BY_NAME[library_name].has_namespace and len(known) < NAMESPACES_MAX:
-            prefix += name[: name.find(b":") + 1]
+            prefix = name[: name.find(b":") + 1]
         self._prefixes[library_name] = (*known, prefix)
 
 

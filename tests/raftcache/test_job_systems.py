@@ -45,7 +45,7 @@ def test_a_report_of_workers_is_bounded(size, kept):
     assert len(limit_report([(15, bytes(size), "list", 1)] * (kept + 1))) == kept
 
 
-def test_a_library_with_too_many_namespaces_is_in_use_in_its_whole_database():
+def test_a_library_with_too_many_namespaces_is_in_use_under_every_prefix():
     libraries = LibrariesInUse()
     for number in range(NAMESPACES_MAX):
         libraries.add("BullMQ", b"redis/15/shop%d:mail:marker" % number)
@@ -55,4 +55,4 @@ def test_a_library_with_too_many_namespaces_is_in_use_in_its_whole_database():
     libraries.add("BullMQ", b"redis/15/last:mail:marker")
 
     assert libraries.at(b"redis/15/shop:mail:7:logs") == {"BullMQ"}
-    assert not libraries.at(b"redis/1/shop0:mail:7:logs")
+    assert libraries.at(b"redis/1/shop:mail:7:logs") == {"BullMQ"}

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 from functools import partial
-from itertools import islice
+from itertools import islice, product
 from typing import Final
 
 from raftcache.job_systems.in_use import libraries_with_generic_key, name_of
@@ -44,9 +44,12 @@ class Evidence:
         return self._find(key, library) is not None
 
     def _find(self, key: bytes, library: Library) -> bytes | None:
+        """Return a key that identifies the library. Each job database counts for all of them."""
         name = name_of(key)
-        database = key.removesuffix(name)
-        for pattern in library.evidence:
+        own = key.removesuffix(name)
+        job_databases = self._keyspace.table.protected.job_prefixes
+        databases = job_databases if own in job_databases else (own,)
+        for database, pattern in product(databases, library.evidence):
             for prefix in [b""] if library.has_arbitrary_lists else _prefixes_of(name, pattern):
                 if evidence := self._find_under(database + prefix, library, pattern):
                     return evidence

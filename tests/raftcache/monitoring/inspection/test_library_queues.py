@@ -103,6 +103,16 @@ def test_the_keys_of_a_library_form_its_queues(jobs, writes, rows):
     assert figures(jobs) == rows
 
 
+def test_results_are_no_queue_if_their_library_uses_another_job_database(jobs):
+    jobs.write(a_list(DIGEST))
+    jobs.write(add_scores(b"redis/14/shop:__heartbeats__", {b"worker": 1}))
+    assert DIGEST in figures(jobs)
+
+    jobs.protect("redis/14/", "redis/15/")
+
+    assert not figures(jobs)
+
+
 def test_similar_keys_of_other_programs_have_only_a_length(jobs):
     names = [b"logins:failed", b"logins:failed:today", b"dead", b"schedule", b"a:b.XQ"]
     names += [b"tickets:prioritized", b"shop:executions:" + DIGEST]

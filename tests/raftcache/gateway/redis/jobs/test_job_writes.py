@@ -26,7 +26,7 @@ from tests.support.waiting import BOUND_S, wait_until
 pytestmark = pytest.mark.processes
 
 MIB = 1024 * 1024
-NEVER_EVICT = ["redis/15/"]
+NEVER_EVICT = ["redis/14/", "redis/15/"]
 JOB = "j" * 5_000
 PRODUCERS = {
     "list": lambda client: client.lpush("queue", JOB),
@@ -60,7 +60,7 @@ def gateway(nodes):
 def connect(gateway):
     new_client = partial(redis.Redis.from_url, f"{gateway.redis_url}/15", socket_timeout=BOUND_S)
     with new_client() as client:
-        client.flushdb()
+        client.flushall()
         client.zadd("schedule", {"due": 1})
         client.lpush("queue", *[JOB] * 180)
     return new_client
@@ -102,6 +102,18 @@ def test_results_leave_room_for_the_record_of_a_popped_celery_task(connect):
         assert record.execute() == [1, 1]
 
 
+def test_a_worker_records_a_job_whose_unacknowledged_pop_has_used_up_the_reserve(connect):
+    with connect() as worker:
+        assert worker.rpop("empty") is None
+        worker.rpush("queue", 20 * JOB)
+        fill(connect, lambda client: client.set(f"{uuid4()}", JOB))
+        worker.hset("unacked", "earlier", 20 * JOB)
+
+        _, job = worker.brpop("queue")
+
+        assert worker.hset("unacked", "tag", job)
+
+
 def test_results_leave_room_for_the_registration_of_a_new_worker(connect):
     fill(connect, lambda client: client.set(f"{uuid4()}", JOB))
     with connect() as client:
@@ -139,7 +151,8 @@ def test_each_connection_of_a_dramatiq_worker_may_enqueue(connect, clock, monkey
             sender.enqueue(message)
 
 
-def test_a_new_gateway_learns_the_libraries_from_the_leader(nodes, connect):
+@pytest.mark.parametrize("database", [14, 15])
+def test_a_new_gateway_learns_the_libraries_from_the_leader(nodes, connect, database):
     with connect() as client:
         for prefix in "az":  # These keys delay the scan.
             client.mset({f"{prefix}:celery:{number}": 1 for number in range(300)})
@@ -160,8 +173,8 @@ def test_a_new_gateway_learns_the_libraries_from_the_leader(nodes, connect):
 
     with (
         RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as other,
-        redis.from_url(f"{other.redis_url}/15", socket_timeout=BOUND_S) as worker,
-        redis.from_url(f"{other.redis_url}/15", socket_timeout=BOUND_S) as client,
+        redis.from_url(f"{other.redis_url}/{database}", socket_timeout=BOUND_S) as worker,
+        redis.from_url(f"{other.redis_url}/{database}", socket_timeout=BOUND_S) as client,
     ):
         worker.pipeline().incr("kiq:stat:processed").lpush("kiq:queue:mail", JOB).execute()
         for command in writes_of_workers:

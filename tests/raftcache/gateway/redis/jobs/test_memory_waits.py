@@ -210,9 +210,8 @@ GENERIC_WRITES = [
 
 @pytest.mark.sampled
 @pytest.mark.parametrize(("write", "library", "name"), GENERIC_WRITES)
-def test_a_generic_pattern_applies_only_beside_its_library(cluster, wire, write, library, name):
-    def refuse_with_library_in(database):
-        keys = [(library, b"redis/%d/%b" % (database, name)), ("unknown", b"redis/15/key")]
+def test_a_generic_pattern_applies_once_its_library_is_found(cluster, wire, write, library, name):
+    def refuse_with(*keys):
         full = refusal("over_quota", "no", has_job_reserve=True, library_keys=keys)
         cluster.answer(is_write, full)
         cluster.forget_requests()
@@ -223,8 +222,8 @@ def test_a_generic_pattern_applies_only_beside_its_library(cluster, wire, write,
 
     run(cluster.connect(JOBS), "HSET bull:mail:meta version 1; LPOP rq:queue:mail")
 
-    assert refuse_with_library_in(JOBS - 1).startswith(b"-OOM")
-    assert not refuse_with_library_in(JOBS).startswith(b"-")
+    assert refuse_with(("unknown", b"redis/15/key")).startswith(b"-OOM")
+    assert not refuse_with((library, b"redis/14/" + name)).startswith(b"-")
 
 
 @pytest.mark.slow
