@@ -2,6 +2,7 @@
 
 - An accepted element is delivered, and a refused one is not.
 - An element is delivered again only if a gateway that delivered it was interrupted meanwhile.
+- An element is delivered again if its gateway died while its pop had to be unacknowledged.
 - A subscription gets the messages once and in one order, without a gap, for as long as it is open.
 
 Elements and messages have unique names, and all times are seconds of one clock.
@@ -66,6 +67,9 @@ class JobHistory(msgspec.Struct):
     interruptions: list[Interruption] = []
     damaged: list[str] = []
     """The names of the elements and messages that arrived corrupted."""
+    abandoned: list[str] = []
+    """The elements that a worker received just before its gateway died. They must be requeued, so
+    these pops do not count as deliveries."""
 
 
 def check_redis_jobs(history: JobHistory) -> list[str]:
@@ -94,12 +98,16 @@ def missing_elements(history: JobHistory) -> list[str]:
         name
         for name, sent in list(history.sent.items())
         if sent.is_element and name not in delivered
-        if sent.outcome == "accepted" or name in published
+        if sent.outcome == "accepted" or name in published or name in history.abandoned
     ]
 
 
 def _of_elements(history: JobHistory) -> Iterator[tuple[str, str]]:
-    yield from (("an element was lost", name) for name in missing_elements(history))
+    for name in missing_elements(history):
+        if name in history.abandoned:
+            yield "an element was not requeued although its gateway died right after the pop", name
+        else:
+            yield "an element was lost", name
     by_name = defaultdict(list)
     for delivery in history.deliveries:
         by_name[delivery.name].append(delivery)

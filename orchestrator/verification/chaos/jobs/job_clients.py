@@ -20,6 +20,9 @@ DONE: Final = "done"
 """The list of the names of the elements that scripts have taken."""
 CHANNEL: Final = "news"
 PAUSE_S_MAX: Final = 0.2
+UNACKNOWLEDGED_S: Final = 2.0
+"""How long a gateway promises to keep a pop unacknowledged, unless its client pops or closes."""
+_POLL_S: Final = 0.05
 _PUSH_SCRIPT: Final = """
 redis.call('LPUSH', KEYS[1], ARGV[1])
 return redis.call('PUBLISH', ARGV[2], ARGV[1])
@@ -112,6 +115,14 @@ class JobClient:
         """Wait for an element."""
         self._take(self._blocking_pop(self.chance.choice(("0.05", "1"))), lambda: None)
 
+    def pop_and_work(self) -> None:
+        """Pop an element, and abandon it if the gateway dies while the pop is unacknowledged."""
+        if delivery := self._pop(self._blocking_pop("0.05"), lambda: None):
+            if self._loses_gateway_before(delivery.asked_s + UNACKNOWLEDGED_S):
+                self._history.abandoned.append(delivery.name)
+            else:
+                self._history.deliveries.append(delivery)
+
     def pop_and_leave(self) -> None:
         """Disconnect during a blocking pop. A reply that was in flight counts as a delivery."""
 
@@ -146,14 +157,26 @@ class JobClient:
         commands = (("BRPOP", *LISTS), ("BLPOP", *LISTS[::-1]), ("BZPOPMIN", SORTED))
         return (*self.chance.choice(commands), timeout)
 
+    def _loses_gateway_before(self, deadline_s: float) -> bool:
+        try:
+            while time.monotonic() < deadline_s and not self.stop.wait(_POLL_S):
+                self.connection.send(("ECHO", "alive"))  # `PING` would need a majority.
+        except RequestError:
+            return time.monotonic() < deadline_s
+        return False
+
     def _take(self, command: Words, meanwhile: Callable[[], None]) -> None:
+        if delivery := self._pop(command, meanwhile):
+            self._history.deliveries.append(delivery)
+
+    def _pop(self, command: Words, meanwhile: Callable[[], None]) -> Delivery | None:
         asked_s = time.monotonic()
         self.connection.write(command)
         meanwhile()
         if reply := self.connection.read():
             name = receive(self._history, reply[1])
-            delivery = Delivery(name, self._gateway, asked_s, time.monotonic())
-            self._history.deliveries.append(delivery)
+            return Delivery(name, self._gateway, asked_s, time.monotonic())
+        return None
 
     def _push(self, size: int) -> bool:
         """Add an element. Return False if the cache is full."""

@@ -39,7 +39,12 @@ _REPLY_S: Final = 3_600.0
 """A very long timeout, because a client that gave up could not tell if its reply was sent."""
 _POLL_S: Final = 0.1
 _Step: TypeAlias = Callable[[JobClient], None]
-_TAKING: Final = (JobClient.pop, JobClient.pop, JobClient.pop_and_leave, JobClient.move)
+_TAKING: Final = (
+    *[JobClient.pop] * 2,
+    *[JobClient.pop_and_work] * 3,
+    JobClient.pop_and_leave,
+    JobClient.move,
+)
 _ERRORS: Final[Mapping[str, tuple[str, ...]]] = {
     **dict.fromkeys(("fill", "move"), ("OOM", "UNCERTAIN", "UNAVAILABLE the script")),
     **dict.fromkeys(("transact", "produce"), ("OOM", "UNCERTAIN")),

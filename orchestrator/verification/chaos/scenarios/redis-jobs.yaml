@@ -1,6 +1,7 @@
 # Senders keep the cache full of elements of 100 B to 500 KB, which blocking pops and scripts take at
 # two gateways. Some clients leave while they wait. Each accepted element must be delivered, and twice
 # only if its gateway was killed or paused. A subscriber must get each message once, and in order.
+# An element must be requeued if its gateway is killed right after a worker has popped it.
 # Large transactions lock the same database, and must be applied once or not at all.
 # A consumer group must get no new entry twice, and lose no pending entry and no acknowledgement.
 

@@ -62,6 +62,18 @@ def test_each_element_is_accounted_for(outcome, deliveries, interruption, why):
     assert kinds_in(history) == {why} - {None}
 
 
+@pytest.mark.parametrize("outcome", ["accepted", "unknown"])
+def test_an_abandoned_element_must_be_delivered_again(outcome):
+    history = JobHistory({"a": Sent(True, False, 0, outcome=outcome)}, abandoned=["a"])
+    assert kinds_in(history) == {
+        "an element was not requeued although its gateway died right after the pop"
+    }
+
+    history.deliveries.append(Delivery("a"))
+
+    assert kinds_in(history) == set()
+
+
 @pytest.mark.parametrize(
     ("confirmed_s", "received", "why"),
     [
