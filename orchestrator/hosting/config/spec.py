@@ -128,9 +128,9 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         Literal["return", "drop"],
         Setting(
             "gateway.unconfirmed_pops",
-            "What happens to the element of a blocking pop if the gateway dies while sending the "
-            "reply. `return`: the element is requeued, and may be delivered twice. `drop`: the "
-            "element may be lost.",
+            "What happens to the element of a blocking pop if the gateway dies before it has "
+            "acknowledged the pop. `return`: the element is requeued, and may be delivered twice. "
+            "`drop`: the element may be lost.",
         ),
     ] = "return"
     gateway_certificate: Annotated[
