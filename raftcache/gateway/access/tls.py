@@ -23,6 +23,8 @@ _log = logging.getLogger("raftcache.gateway")
 HANDSHAKES_MAX: Final = 64
 """The maximum number of unfinished handshakes. A further one ends the oldest."""
 HANDSHAKE_SECONDS: Final = 10.0
+STALL_SECONDS: Final = 2.0
+"""If no handshake finishes for this long, the connections in the queue no longer wait for one."""
 RETRY_SECONDS: Final = 0.1
 
 
@@ -118,7 +120,11 @@ class TlsListener:
 
     async def _accept(self) -> None:
         loop = asyncio.get_running_loop()
+        # The connections that have queued up during a restart must not displace each other.
+        queue_deadline = loop.time() + HANDSHAKE_SECONDS
         while True:
+            if loop.time() < queue_deadline and not await self._await_room():
+                queue_deadline = 0.0
             try:
                 connection, _ = await loop.sock_accept(self._listener)
             except OSError as error:
@@ -133,6 +139,14 @@ class TlsListener:
             self._handshakes[task] = None
             task.add_done_callback(lambda done: self._handshakes.pop(done, None))
             await asyncio.sleep(0)  # Accepting does not wait while there are connections.
+
+    async def _await_room(self) -> bool:
+        """Wait until another handshake is within the limit; return False if all have stalled."""
+        if len(self._handshakes) >= HANDSHAKES_MAX:
+            await asyncio.wait(
+                list(self._handshakes), timeout=STALL_SECONDS, return_when=asyncio.FIRST_COMPLETED
+            )
+        return len(self._handshakes) < HANDSHAKES_MAX
 
     async def _shake_hands(self, connection: socket.socket) -> None:
         loop = asyncio.get_running_loop()

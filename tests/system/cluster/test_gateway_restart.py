@@ -1,7 +1,7 @@
 """A planned restart keeps the ports of the gateway open; any other end closes them."""
 
 import socket
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, chdir, contextmanager
 
 import pytest
 
@@ -101,6 +101,16 @@ def test_an_interrupted_restart_closes_the_ports(running):
         Cluster.at(running.folder / "cluster.yaml").restart("gateway")
 
     assert_refused(running)
+
+
+def test_the_socket_of_a_killed_command_does_not_disturb_later_commands(running):
+    with chdir(running.folder / ".cluster/run"), socket.socket(socket.AF_UNIX) as stale:
+        stale.bind("gateway.handover")
+
+    running.document("stop", "gateway")
+    running.document("start")
+
+    assert_connections_wait(running, "restart gateway")
 
 
 def test_a_new_process_that_fails_closes_the_ports(running):

@@ -46,6 +46,7 @@ class Greeter(asyncio.Protocol):
 
 def test_only_unfinished_handshakes_count_and_the_oldest_is_ended(pairs, monkeypatch):
     monkeypatch.setattr(tls, "HANDSHAKES_MAX", 3)
+    monkeypatch.setattr(tls, "STALL_SECONDS", 0)
     monkeypatch.setattr(tls, "HANDSHAKE_SECONDS", 10 * BOUND_S)
     listening = socket.create_server(("127.0.0.1", 0))
     address = listening.getsockname()
@@ -79,6 +80,27 @@ def test_only_unfinished_handshakes_count_and_the_oldest_is_ended(pairs, monkeyp
 
     with ExitStack() as opened:
         asyncio.run(serve())
+
+
+def test_connections_that_have_waited_for_the_start_do_not_displace_each_other(pairs, monkeypatch):
+    monkeypatch.setattr(tls, "HANDSHAKES_MAX", 2)
+    monkeypatch.setattr(tls, "HANDSHAKE_SECONDS", BOUND_S)
+    monkeypatch.setattr(tls, "STALL_SECONDS", BOUND_S)
+    listening = socket.create_server(("127.0.0.1", 0))
+    queued = [socket.create_connection(listening.getsockname(), BOUND_S) for _ in range(8)]
+
+    def greeting(connection):
+        with trusting(pairs[0]).wrap_socket(connection) as secured:
+            return secured.recv(5)
+
+    async def greetings():
+        listener = TlsListener(listening, Greeter, Certificate(pairs[0]).context)
+        listener.start(10)
+        found = [await asyncio.to_thread(greeting, connection) for connection in queued]
+        await listener.close()
+        return found
+
+    assert asyncio.run(greetings()) == [b"hello"] * len(queued)
 
 
 @pytest.mark.slow
