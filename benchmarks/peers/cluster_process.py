@@ -1,7 +1,8 @@
 """A cluster of three nodes: ``cluster_process.py SETTINGS``. PYTHONPATH selects the version.
 
-It prints the leader's client endpoint and the nodes' process ids as one line of JSON, and stops the
-cluster when its input ends. For each line of input, it prints the URL of the Redis gateway.
+It prints the leader's client endpoint, the nodes' process ids and the cluster's folder as one line
+of JSON, and stops the cluster when its input ends. For each line of input, it prints the URL of the
+Redis gateway.
 """
 
 import json
@@ -26,7 +27,8 @@ def main() -> None:
         cluster.up()
         view = cluster.cluster.wait("ready")
         [leader] = [node.client for node in view.nodes if node.name == view.leader]
-        print(json.dumps([leader, [node.pid for node in view.nodes]]), flush=True)
+        pids = [node.pid for node in view.nodes]
+        print(json.dumps([leader, pids, str(cluster.folder)]), flush=True)
         for _ in sys.stdin:
             print(cluster.serve_redis(), flush=True)
 

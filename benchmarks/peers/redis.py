@@ -40,8 +40,14 @@ class Redis(System):
         if (reply := _ask(int(self.target), "save")) != "OK":
             raise SystemExit(f"redis did not save its data: {reply}")
 
+    def shut_down(self) -> None:
+        """Stop the server with SIGTERM, whereas :meth:`stop` kills it."""
+        for process in self.processes:
+            process.terminate()
+            process.wait()
+
     def start_again(self) -> None:
-        """Start the server after :meth:`stop`, and wait until it has loaded its file."""
+        """Start the server after it has ended, and wait until it has loaded its file."""
         self.processes = []
         self._run_server(int(self.target))
 

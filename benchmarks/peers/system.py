@@ -156,7 +156,17 @@ class RaftCache(System):
         line = first_line(self.run("cluster_process.py", settings))
         if not line:
             raise SystemExit(f"{self.name}: the cluster did not start; see the messages above")
-        self.target, self.pids = json.loads(line)
+        self.target, self.pids, self._cluster_folder = json.loads(line)
+
+    def control(self, *arguments: str) -> None:
+        """Run a command of this version's ``bin/cluster``."""
+        file = f"{self._cluster_folder}/cluster.yaml"
+        command = [sys.executable, "-P", "-m", "orchestrator.cli", *arguments, "--file", file]
+        done = subprocess.run(
+            command, env=self._environment(), capture_output=True, text=True, check=False
+        )
+        if done.returncode:
+            raise SystemExit(f"{self.name}: {arguments[0]} failed:\n{done.stdout}{done.stderr}")
 
     def stop(self) -> None:
         """End the input of the process, which then stops the cluster."""

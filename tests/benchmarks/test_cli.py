@@ -76,4 +76,5 @@ def test_an_invalid_shared_option_is_named(options, capsys):
 @pytest.mark.parametrize(("line", "code"), [("jobs", 64), ("jobs other", 64), ("jobs --help", 0)])
 def test_a_group_lists_its_benchmarks(line, code, capsys):
     assert main(line.split()) == code
-    assert re.findall(r"  jobs (\w+)", "".join(capsys.readouterr())) == ["gateways", "speed"]
+    listed = re.findall(r"^  jobs (\w+)", "".join(capsys.readouterr()), re.MULTILINE)
+    assert listed == ["gateways", "restarts", "speed"]

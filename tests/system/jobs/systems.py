@@ -86,6 +86,14 @@ class JobSystem(contextlib.ExitStack):
         """Send a signal to a process and to its children in the same process group."""
         os.killpg(self._processes[name].pid, number)
 
+    def pause(self) -> None:
+        """Keep the running jobs from ending. BullMQ and Sidekiq need ``PAUSABLE`` for this."""
+        (self._folder / "paused").touch()
+
+    def resume(self) -> None:
+        """Let the jobs end again."""
+        (self._folder / "paused").unlink(missing_ok=True)
+
     def accepted(self) -> list[str]:
         """Return the jobs that were sent successfully."""
         return self._lines("accepted")
@@ -101,6 +109,10 @@ class JobSystem(contextlib.ExitStack):
     def runs(self) -> Counter[str]:
         """Return how often each job has run."""
         return Counter(line.split()[0] for line in self._lines("ran"))
+
+    def runs_by_worker(self) -> Counter[str]:
+        """Return how many jobs each worker has run."""
+        return Counter(line.split()[1] for line in self._lines("ran"))
 
     def count_runs(self) -> int:
         """Return the total of :meth:`runs`, cheaply enough to poll it in a benchmark."""
