@@ -35,12 +35,14 @@ from ..last_copy import OnlyCopy
 from ..processes.ports import is_free, is_used_by_others, owner_of
 from ..processes.process import Extension, command_line, processes_of_run, terminate, wait_gone
 from ..processes.runs import Run, find_runs, run_in
-from ..supervision.supervisor import Supervisor
+from ..supervision.supervisor import GATEWAY_STOP_SECONDS, Supervisor
 
 GRACE_SECONDS = 5.0
 """Time for a node to transfer the leadership, sync its log and end, before it gets SIGKILL."""
 DYING_SECONDS = 10.0
 """Time for killed processes to release their ports, on a busy host."""
+_WIPED_GATEWAY_SECONDS = 0.5
+"""A wipe deletes all jobs, so it does not wait for the gateway to drain."""
 _POLL_SECONDS = 0.05
 
 
@@ -162,6 +164,8 @@ def end_run(
     if run is not None and is_memory_needed and not wipe:
         extend = require_stoppable(paths, state, [node.name for node in state.nodes], notify)
     supervisor = Supervisor(paths)
+    if wipe:
+        _end_gateway(state.run_id, _WIPED_GATEWAY_SECONDS)
     try:
         nodes, stubborn = _end_processes(state.run_id, run, extend, supervisor.shutdown)
     except OnlyCopy:
@@ -198,8 +202,7 @@ def _end_processes(
     run_id: str, run: Run | None, extend: Extension, shutdown: Callable[[], None] = lambda: None
 ) -> tuple[int, int]:
     """End all processes of a run; return the number of nodes, and how many needed SIGKILL."""
-    # The gateway first, so that it can finish its requests.
-    _end(processes_running(run_id, "raftcache.gateway"))
+    _end_gateway(run_id, GATEWAY_STOP_SECONDS)  # First, because its drain needs the nodes.
     nodes = processes_running(run_id, "raftcache.node")
     stubborn = _end(nodes, extend)
     shutdown()
@@ -209,9 +212,13 @@ def _end_processes(
     return len(nodes), stubborn
 
 
-def _end(processes: list[Process], extend: Extension = list) -> int:
+def _end_gateway(run_id: str, seconds: float) -> None:
+    _end(processes_running(run_id, "raftcache.gateway"), seconds=seconds)
+
+
+def _end(processes: list[Process], extend: Extension = list, seconds: float = GRACE_SECONDS) -> int:
     """Stop processes by SIGTERM; return how many needed SIGKILL."""
-    stubborn = extend(terminate(processes, GRACE_SECONDS))
+    stubborn = extend(terminate(processes, seconds))
     for process in stubborn:
         send(process, signal.SIGKILL)
     return len(stubborn)

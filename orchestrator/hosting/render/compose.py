@@ -103,9 +103,12 @@ def _gateway(spec: Spec, nodes: list[str], image: str) -> dict[str, Any]:
     arguments = commands.gateway_arguments(spec, nodes, files=_KEYS, http_host="0.0.0.0")  # noqa: S104
     trusting = f"__import__('ssl').create_default_context(cafile='{_KEYS}/{commands.CERTIFICATE}')"
     url = f"https://127.0.0.1:{commands.https_port(spec)}/readyz"
+    service = _service(spec, image, url, f",r.HTTPSHandler(context={trusting})")
+    # Compose stops a service before its dependencies, and the drain needs the nodes.
+    service["depends_on"] |= {node: {"condition": "service_started"} for node in nodes}
     return {
         "command": ["gateway", f"--redis-advertise={address}", *arguments],
-        **_service(spec, image, url, f",r.HTTPSHandler(context={trusting})"),
+        **service,
         "stop_grace_period": f"{round(STOP_SECONDS_MAX)}s",
         "ports": [f"127.0.0.1:{port}:{port}" for port in ports],
         "volumes": [f"keys:{_KEYS}"],

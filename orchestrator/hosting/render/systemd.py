@@ -2,6 +2,7 @@
 
 from ...errors import EXIT_USAGE, BadConfiguration
 from ..config.spec import Spec
+from ..supervision.gateway import STOP_SECONDS_MAX
 from ..supervision.supervisor import NEVER_RESTARTED
 from . import commands
 from .commands import CERTIFICATE, CERTIFICATE_KEY, TOKENS, client_port, probes_port
@@ -124,6 +125,8 @@ def _gateway_unit(spec: Spec) -> str:
     arguments = commands.gateway_arguments(
         spec, spec.hosts, files=_GATEWAY_FILES, http_host="127.0.0.1"
     )
+    # Units stop in reverse order. With more hosts, the gateway can drain without the local node.
+    local_node = f" {UNIT}" if len(spec.hosts) < 3 else ""
     return f"""\
 # A gateway for clients of Redis, beside each node. This file is the same on all hosts:
 #   /etc/systemd/system/{GATEWAY_UNIT}
@@ -135,11 +138,14 @@ def _gateway_unit(spec: Spec) -> str:
 [Unit]
 Description=Gateway of Raft Cache
 Wants=network-online.target
-After=network-online.target
+After=network-online.target{local_node}
 StartLimitIntervalSec=0
 
 [Service]
 Type=exec
+# The gateway drains after SIGTERM, and needs its Lua processes until it ends.
+KillMode=mixed
+TimeoutStopSec={round(STOP_SECONDS_MAX)}s
 Restart=always
 RestartSec=1s
 RestartPreventExitStatus={_FINAL_CODES}

@@ -30,6 +30,7 @@ class Context:
         self.redis_metrics: Callable[[], Mapping[str, int]] = dict
         self.redis_commands: Callable[[], Sequence[CommandCounts]] = list
         """Returns what the Redis gateway has counted; nothing if there is none."""
+        self.is_stopping = False
         self.ready_read: asyncio.Task[RequestError | None] | None = None
         """The last read of ``/readyz``."""
 

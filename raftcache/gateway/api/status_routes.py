@@ -5,6 +5,7 @@ The probes are for process managers and load balancers. They need no token, so t
 
 import asyncio
 from collections.abc import Mapping
+from http import HTTPStatus
 from typing import Any
 
 import msgspec
@@ -97,6 +98,8 @@ async def health(_context: Context, _: RouteCall) -> Response:
 
 async def ready(context: Context, _: RouteCall) -> Response:
     """Return 200 if a key can be read. Concurrent probes share one read."""
+    if context.is_stopping:
+        raise HttpError(HTTPStatus.SERVICE_UNAVAILABLE, "the gateway is stopping")
     context.guard.check_tokens()
     if context.ready_read is None or context.ready_read.done():
         context.ready_read = asyncio.create_task(_try_to_read(context))

@@ -235,10 +235,10 @@ def test_a_stopping_gateway_stores_a_result_that_does_not_have_to_wait(cluster, 
 
 
 @pytest.mark.parametrize("system", ["bullmq"])
-def test_a_finished_job_fails_if_the_stopping_gateway_refuses_its_result(
+def test_a_finished_job_is_completed_at_the_next_gateway(
     cluster, address, url, jobs, database, paused
 ):
-    """The gateway refuses the result because it stops during an outage."""
+    """The first gateway stops during an outage, and closes the connection without an error."""
     finish_a_job_and_delay_its_result(cluster, url, jobs, paused)
     cluster.lose_majority()
     cluster.pass_deadlines()
@@ -248,8 +248,7 @@ def test_a_finished_job_fails_if_the_stopping_gateway_refuses_its_result(
 
     with RedisGateway(cluster.gateway.endpoints, redis=address):
         wait_until(lambda: database.hexists("bull:jobs:1", "finishedOn"), "the job has ended")
-        assert database.zrange("bull:jobs:failed", 0, -1) == ["1"]
-        assert database.hget("bull:jobs:1", "failedReason").startswith("UNAVAILABLE")
+        assert database.zrange("bull:jobs:completed", 0, -1) == ["1"]
         assert jobs.runs() == {"job-0": 1}
 
 

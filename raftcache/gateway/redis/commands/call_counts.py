@@ -9,6 +9,7 @@ from raftcache.gateway.redis.limits import UNKNOWN_NAMES_MAX
 from raftcache.gateway.redis.resp.replies import ReplyError
 
 from .plans import Arguments
+from .pops import POPS, has_job
 from .table import COMMANDS, command_of
 from .unsupported import UNSUPPORTED
 
@@ -65,6 +66,8 @@ class CallCounts(msgspec.Struct, array_like=True):
     succeeded: dict[str, int] = {}
     failed: dict[str, int] = {}
     rejected: dict[str, int] = {}
+    has_popped: bool = False
+    """Whether a script has taken an element, which may be a job."""
 
     def add(self, arguments: Arguments, reply: object) -> None:
         """Count a call."""
@@ -74,4 +77,6 @@ class CallCounts(msgspec.Struct, array_like=True):
             counts = self.rejected if is_rejected(arguments, reply) else self.failed
             if name not in KNOWN_NAMES and name not in counts and len(counts) >= UNKNOWN_NAMES_MAX:
                 name = UNKNOWN
+        elif name in POPS and has_job(reply, name):
+            self.has_popped = True
         counts[name] = counts.get(name, 0) + 1

@@ -14,6 +14,7 @@ from raftcache.settings import JOB_SHARE_SETTING
 WRONG_TYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 _TEMPORARY: Final = (errors.NoLeader, errors.NotLeader, errors.Overloaded, errors.Unreachable)
+_UNFINISHED: Final = (ErrorCode.UNAVAILABLE, ErrorCode.UNCERTAIN, ErrorCode.WITHHELD)
 _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
 
 
@@ -29,10 +30,10 @@ def cause_of(error: errors.RequestError) -> str:
 def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     """Return the reply of a command that has failed. ``writes``: it may change keys."""
     if writes and error.applied == "yes":
-        return ReplyError(f"UNCERTAIN the write was applied, but its reply is lost ({error})")
+        return _uncertain(f"the write was applied, but its reply is lost ({error})")
     if writes and error.applied != "no":
-        return ReplyError(
-            "UNCERTAIN the cluster did not confirm the write, which may have been applied or may"
+        return _uncertain(
+            "the cluster did not confirm the write, which may have been applied or may"
             f" still be: read before you retry it ({error})"
         )
     if isinstance(error, errors.WrongType) and error.extra.get("type"):
@@ -62,10 +63,18 @@ def is_unavailable(error: errors.RequestError | ReplyError, *, writes: bool) -> 
 
 def partly_done(what: str, error: RequestError) -> ReplyError:
     """Return the reply of a write that has failed after some of its chunks were applied."""
-    return ReplyError(
-        f"UNCERTAIN the command was interrupted, and may have been applied only to {what}: retry"
-        f" it ({error})"
+    return _uncertain(
+        f"the command was interrupted, and may have been applied only to {what}: retry it ({error})"
     )
+
+
+def _uncertain(reason: str) -> ReplyError:
+    return ReplyError(f"UNCERTAIN {reason}", ErrorCode.UNCERTAIN)
+
+
+def is_final(reply: object) -> bool:
+    """Return False for an error that only says that the gateway has stopped waiting."""
+    return not isinstance(reply, ReplyError) or reply.code not in _UNFINISHED
 
 
 class ReplySizeError(ReplyError):

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from raftcache.errors import OverQuota, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import REQUEST_BYTES_MIN
+from raftcache.gateway.redis.backend.drain import withhold
 from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.chunking import atomic
 from raftcache.gateway.redis.chunking.key_reads import SplitReads
@@ -33,6 +34,7 @@ from raftcache.gateway.redis.commands.plans import (
     numbered,
     transaction,
 )
+from raftcache.gateway.redis.commands.pops import POPS
 from raftcache.gateway.redis.commands.waits import Wait
 from raftcache.gateway.redis.limits import (
     LARGE_COMMAND_BYTES,
@@ -106,6 +108,7 @@ class _Exec:
                 writes.add(row.name)
             self._search_count += row.name in _SEARCHES
         self._writes = bool(writes)
+        self._has_pops = not writes.isdisjoint(POPS)
         self._is_consumer = writes <= _CONSUMER_WRITES and not writes.isdisjoint(_POLLS)
         self._may_be_idle = self._is_consumer and writes <= _POLLS
         self._may_split = session.may_split and not session.watch_tokens
@@ -114,6 +117,8 @@ class _Exec:
     def begin(self) -> Plan | Waiting:
         """Return a plan if the transaction can share a request, and otherwise a coroutine."""
         client = self._client
+        if self._has_pops and self._backend.drain.is_active:
+            return withhold()
         if self._writes or self._has_scripts:
             client.link.protect_reply()
         tokens = self._watch_tokens
@@ -297,6 +302,8 @@ def _steps_of(
             plan = constant(OK) if command.plan is None else command.plan(database, arguments)
             if command.name in DELETE_IF_PAST:
                 expire_if_late(plan, arrival_ms)
+            elif command.name in POPS:
+                plan = client.gateway.backend.drain.observed(command.name, plan)
             plans.append(plan)
         except LimitError as error:
             raise discarded(error) from None

@@ -61,6 +61,13 @@ class Meter:
         """The name of the command that runs, or else of the command that was answered last."""
         return counted_name(self.begun[0]) if self.begun else self._last_name
 
+    def has_begun(self, names: frozenset[str]) -> bool:
+        """Return whether any of these commands is unanswered, also within a running ``EXEC``."""
+        return not all(
+            names.isdisjoint(call.queued if type(call) is _Exec else [counted_name(call)])
+            for call in self.begun
+        )
+
     def begin_exec(self, queued: list[str]) -> None:
         """Attach the names of the queued commands to ``EXEC``, to count them when it replies."""
         arguments = self.begun[-1] = _Exec(self.begun[-1])

@@ -13,6 +13,7 @@ from typing import TypeAlias
 from raftcache.client.raw import Operation, Result, error_of
 from raftcache.errors import InternalError
 from raftcache.gateway.redis.backend.backend import Backend
+from raftcache.gateway.redis.backend.drain import withheld
 from raftcache.gateway.redis.chunking import large_transactions
 from raftcache.gateway.redis.chunking.large_transactions import LargeTransaction
 from raftcache.gateway.redis.chunking.turns import in_turns
@@ -123,6 +124,10 @@ class LargeRun:
             return ending
         if len(self._replies) != len(self._script.steps):
             raise InternalError("a Lua process has not sent all replies", applied="no")
+        if ending.calls.has_popped:
+            if self._backend.drain.is_active:
+                raise withheld()
+            self._backend.drain.note_job()
         responder.keep_cursors(ending)
         responder.count_calls(ending)
         return self._replies

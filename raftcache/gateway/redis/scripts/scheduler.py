@@ -38,6 +38,7 @@ from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS
 from raftcache.gateway.redis.backend.command_queue import BUSY_CONNECTIONS, BatchingDelay
 from raftcache.gateway.redis.backend.database_locks import MustWaitError
+from raftcache.gateway.redis.backend.drain import withheld
 from raftcache.gateway.redis.commands.effects import databases_of
 from raftcache.gateway.redis.limits import SCRIPTS_PER_COMMIT_MAX
 from raftcache.gateway.redis.resp.replies import Reply, ReplyError
@@ -207,7 +208,7 @@ class Scheduler:
             finished = await self._run(
                 batch, group, responder, list(declared | dict.fromkeys(undeclared))
             )
-            if finished is None or _drop_abandoned(group):
+            if finished is None or _drop_abandoned(group) or self._withhold_jobs(group, finished):
                 return _Attempt.ABANDONED
             checked = [check["key"] for check in finished.changes.conditions]
             self._predictor.note_undeclared(group[0].keys, set(checked).difference(declared))
@@ -244,6 +245,19 @@ class Scheduler:
         finally:
             barrier.release()
         return _Attempt.ABANDONED
+
+    def _withhold_jobs(self, group: list[ScriptTransaction], finished: Finished) -> bool:
+        """Return whether the drain forbids a commit. The first script then runs again, alone."""
+        drain = self._backend.drain
+        if not finished.calls.has_popped:
+            return False
+        if not drain.is_active:
+            drain.note_job()
+            return False
+        if len(group) == 1:
+            group[0].set_outcome(withheld())
+        del group[1:]
+        return True
 
     async def _acquire_if_contended(
         self, batch: ScriptBatch, group: list[ScriptTransaction], barrier: WriteBarrier

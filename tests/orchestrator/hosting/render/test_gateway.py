@@ -117,6 +117,13 @@ def test_a_gateway_has_as_long_to_stop_as_on_one_host():
     assert int(SERVICES["gateway"]["stop_grace_period"].removesuffix("s")) >= STOP_SECONDS_MAX
 
 
+def test_a_draining_gateway_keeps_its_nodes_and_its_lua_processes():
+    unit = FILES["systemd"]["raftcache-gateway.service"].splitlines()
+
+    assert {"KillMode=mixed", "After=network-online.target raftcache.service"} <= set(unit)
+    assert set(SERVICES["gateway"]["depends_on"]) == {"keys", "n1", "n2"}
+
+
 def test_only_the_services_of_the_gateways_select_their_pods():
     labels = POD["metadata"]["labels"].items()
     services = {name: spec for (kind, name), spec in OBJECTS.items() if kind == "Service"}

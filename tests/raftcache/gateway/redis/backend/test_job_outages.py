@@ -106,7 +106,7 @@ def test_a_write_that_keeps_failing_beside_a_majority_ends(cluster):
     assert len(cluster.writes) == 1
 
 
-def test_a_gateway_that_stops_does_not_wait(cluster):
+def test_a_gateway_that_stops_does_not_wait_and_sends_no_error(cluster):
     writing, reading = cluster.connect(JOBS), cluster.connect(JOBS)
     with cluster.losing_majority_after_a_write():
         send(writing, "INCR a")
@@ -115,8 +115,8 @@ def test_a_gateway_that_stops_does_not_wait(cluster):
 
     cluster.gateway.stop()
 
-    assert writing.read().startswith(b"-UNCERTAIN")
-    assert reading.read().startswith(b"-UNAVAILABLE")
+    assert writing.is_closed()
+    assert reading.is_closed()
 
 
 def test_a_sentinel_does_not_close_these_connections(cluster):

@@ -5,7 +5,7 @@ import pytest
 from raftcache.common.system.tcp_keepalive import reset_on_close
 from raftcache.gateway.redis.blocking import unacknowledged
 from raftcache.gateway.redis.commands.collections.blocking_pops import ROWS
-from raftcache.gateway.redis.execution.dispatch import POPS
+from raftcache.gateway.redis.commands.pops import GROUP_READS, POPS
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.state.sessions import SessionLimits
 from tests.support.redis_cluster import JOBS, OK, Cluster, operations_in, run, send
@@ -59,7 +59,7 @@ def end_session(cluster):
 
 def test_the_examples_cover_all_pops():
     names = [text.split()[0].lower() for text in BLOCKING_POPS + BLOCKING_MOVES + PLAIN_POPS]
-    assert set(names) == POPS >= {row.name for row in ROWS}
+    assert set(names) == POPS - GROUP_READS >= {row.name for row in ROWS}
 
 
 @pytest.mark.parametrize("text", BLOCKING_POPS)

@@ -1,0 +1,217 @@
+"""A stopping gateway hands out no more jobs, and lets workers record the jobs that they have."""
+
+import asyncio
+
+import pytest
+
+from raftcache.gateway.redis.backend import drain
+from raftcache.gateway.redis.commands.pops import POPS
+from raftcache.gateway.redis.commands.table import COMMANDS
+from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, read, run, send
+from tests.support.waiting import BOUND_S, wait_until
+
+LONG_SECONDS = 1_000
+BLOCKING = [
+    "BLPOP l 0",
+    "BRPOP l 0",
+    "BLMPOP 0 1 l LEFT",
+    "BLMOVE l m LEFT LEFT 0",
+    "BRPOPLPUSH l m 0",
+    "BZPOPMIN z 0",
+    "BZPOPMAX z 0",
+    "BZMPOP 0 1 z MIN",
+    "XREADGROUP GROUP g c BLOCK 0 STREAMS x >",
+]
+PLAIN = [
+    "LPOP l",
+    "RPOP l 5000",
+    "LMPOP 1 l LEFT",
+    "LMOVE l m LEFT LEFT",
+    "RPOPLPUSH l m",
+    "SPOP s",
+    "ZPOPMIN z",
+    "ZPOPMAX z",
+    "ZMPOP 1 z MIN",
+    "XREADGROUP GROUP g c STREAMS x >",
+    "XCLAIM x g c 0 1-1",
+    "XAUTOCLAIM x g c 0 0",
+]
+TRANSACTIONS = [f"MULTI; {text}; EXEC" for text in PLAIN + BLOCKING]
+REMOVE_DUE = (
+    "local due = redis.call('zrangebyscore', KEYS[1], 0, 5)"
+    " redis.call('zremrangebyscore', KEYS[1], 0, 5)"
+)
+SCRIPTS = [
+    *(f'EVAL "return redis.call(unpack(ARGV))" 0 {text}' for text in PLAIN),
+    """EVAL "for n = 1, 2500 do redis.call('get', 'a') end return redis.call('lpop', 'l')" 0""",
+    """MULTI; EVAL "return redis.call('lpop', 'l')" 0; EXEC""",
+    f'EVAL "{REMOVE_DUE} return due" 1 schedule',
+    f'EVAL "{REMOVE_DUE} return due[1]" 1 schedule',
+]
+ALL = BLOCKING + PLAIN + TRANSACTIONS + SCRIPTS
+CREATE = "FLUSHDB; XGROUP CREATE x g 0 MKSTREAM"
+FILL = "RPUSH l a; ZADD z 1 a; ZADD schedule 1 a; SADD s a; XADD x 2-1 f a"
+CLAIMABLE = "XADD x 1-1 f a; XREADGROUP GROUP g other STREAMS x >"
+INSPECT = "LLEN l; ZCARD z; ZCARD schedule; SCARD s; XPENDING x g - + 9 c"
+UNTOUCHED = [b":1\r\n"] * 4 + [b"*0\r\n"]
+
+
+@pytest.fixture(autouse=True)
+def _only_the_test_lets_time_pass(monkeypatch):
+    monkeypatch.setattr(drain, "DRAIN_SECONDS", LONG_SECONDS)
+    monkeypatch.setattr(drain, "RECENT_SECONDS", LONG_SECONDS)
+
+
+@pytest.fixture
+def jobs(cluster):
+    wire = cluster.connect(JOBS)
+    run(wire, CREATE)
+    return wire
+
+
+def state_of(cluster):
+    return cluster.gateway._gateway._redis._state
+
+
+def begin_drain(cluster):
+    gateway = cluster.gateway
+    draining = asyncio.run_coroutine_threadsafe(gateway._gateway.drain(), gateway._loop)
+    cluster.settle()
+    return draining
+
+
+def start_workers(cluster, texts):
+    """Send each text on a new connection, and read all replies but the last."""
+    workers = [cluster.connect(JOBS) for _ in texts]
+    for worker, text in zip(workers, texts, strict=True):
+        *earlier, last = text.split("; ")
+        for command in earlier:
+            run(worker, command)
+        send(worker, last)
+    return workers
+
+
+def await_withheld(cluster, count):
+    clients = state_of(cluster).backend.drain.withheld_clients
+    wait_until(lambda: len(clients) == count, "the commands are withheld")
+
+
+def test_the_cases_cover_all_pops_of_the_command_table():
+    rows = COMMANDS.values()
+
+    assert {text.split()[0].lower() for text in BLOCKING + PLAIN} == POPS
+    assert {row.name for row in rows if "pop" in row.name or (row.block and row.writes)} <= POPS
+
+
+@pytest.mark.slow
+def test_no_command_takes_a_job_and_none_gets_an_error(cluster, jobs):
+    run(jobs, f"{CLAIMABLE}; {FILL}")
+    begin_drain(cluster)
+
+    workers = start_workers(cluster, ALL)
+
+    await_withheld(cluster, len(workers))
+    assert run(jobs, INSPECT) == UNTOUCHED
+    assert not any(map(has_reply, workers))
+    cluster.gateway.stop()
+    assert all(worker.is_closed() for worker in workers)
+
+
+def test_blocked_workers_get_no_new_job(cluster, jobs):
+    workers = start_workers(cluster, BLOCKING)
+    wait_until(lambda: len(state_of(cluster).waiters.roles) == len(workers))
+    begin_drain(cluster).result(BOUND_S)
+
+    run(jobs, FILL)
+
+    await_withheld(cluster, len(workers))
+    assert run(jobs, INSPECT) == UNTOUCHED
+
+
+@pytest.mark.slow
+def test_every_way_to_take_a_job_is_noticed(cluster, jobs):
+    state = state_of(cluster).backend.drain
+    for text in ALL:
+        run(jobs, f"{CREATE}; {CLAIMABLE}; {FILL}")
+        before = state._last_job_at
+        run(jobs, text)
+        cluster.settle()
+        assert state._last_job_at > before, text
+
+
+@pytest.mark.slow
+def test_pops_that_find_nothing_do_not_delay_a_stop(cluster, jobs):
+    for text in [*PLAIN, *TRANSACTIONS, *SCRIPTS, "BLPOP l 0.001"]:
+        run(jobs, text)
+
+    assert begin_drain(cluster).done()
+
+
+def test_a_script_that_only_trims_a_sorted_set_is_served(cluster, jobs):
+    run(jobs, FILL)
+    begin_drain(cluster)
+
+    assert run(jobs, f'EVAL "{REMOVE_DUE} return #due" 1 schedule') == [b":1\r\n"]
+
+
+def test_an_old_job_does_not_delay_a_stop(cluster, jobs):
+    run(jobs, "RPUSH l a; LPOP l")
+    cluster.advance(LONG_SECONDS)
+
+    assert begin_drain(cluster).done()
+
+
+def test_a_worker_records_its_job_on_a_new_connection(cluster, jobs):
+    run(jobs, "RPUSH l a; BLPOP l 0")
+    assert cluster.gateway.ask("GET", "/readyz").status == 200
+
+    draining = begin_drain(cluster)
+
+    assert cluster.gateway.ask("GET", "/readyz").status == 503
+    assert cluster.gateway.ask("GET", "/healthz").status == 200
+    assert run(cluster.connect(JOBS), "MULTI; SET taken a; EXEC")[-1] == b"*1\r\n" + OK
+    assert not draining.done()
+    cluster.advance(LONG_SECONDS)
+    draining.result(BOUND_S)
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("text", ["LPOP l", "BLPOP l 0", BLOCKING[-1], TRANSACTIONS[0], SCRIPTS[0]])
+def test_a_pop_in_flight_is_answered_and_its_worker_gets_time(cluster, jobs, text):
+    run(jobs, FILL)
+    cluster.delay(is_write)
+    [worker] = start_workers(cluster, [text])
+    cluster.await_delayed()
+
+    draining = begin_drain(cluster)
+    cluster.recover()
+
+    assert worker.read().endswith(b"$1\r\na\r\n")
+    assert run(worker, "SET taken a") == [OK]
+    assert not draining.done()
+
+
+def test_an_outage_does_not_prolong_the_drain(cluster, jobs):
+    with cluster.losing_majority_after_a_write():
+        send(jobs, "LPOP l")
+    draining = begin_drain(cluster)
+
+    cluster.advance(LONG_SECONDS)
+
+    draining.result(BOUND_S)
+    cluster.gateway.stop()
+    assert jobs.is_closed()
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize("prefix", ["", 'EVAL "return redis.call(unpack(ARGV))" 0 '])
+def test_a_pipeline_is_executed_and_answered_up_to_its_first_pop(cluster, jobs, prefix):
+    run(jobs, f"{prefix}RPUSH l a")
+    begin_drain(cluster)
+
+    send(jobs, "; ".join(prefix + text for text in ("SET a 1", "SET b 1", "LPOP l", "SET c 1")))
+
+    assert read(jobs, 2) == [OK, OK]
+    cluster.gateway.stop()
+    assert jobs.is_closed()
+    assert {"a", "b", "c", "l"}.intersection(cluster.names) == {"a", "b", "l"}
