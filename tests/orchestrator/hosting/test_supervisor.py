@@ -37,7 +37,7 @@ def test_supervisord_reads_odd_paths_as_they_are(
 
     assert Path(options.logfile).resolve() == paths.supervisor_log.resolve()
     programs = [group.process_configs[0] for group in options.process_group_configs]
-    assert [program.name for program in programs] == ["gateway", "n1", "n2"]
+    assert [program.name for program in programs] == ["n1", "n2", "gateway"]  # stopped in reverse
     for program in programs:
         kind = "gateway" if program.name == "gateway" else "node"
         assert program.command == f"'/py thon%d' -P -m raftcache.{kind} {program.name}.json"

@@ -1,14 +1,17 @@
 """A planned restart keeps the ports of the gateway open; any other end closes them."""
 
 import socket
-from contextlib import ExitStack, chdir, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, chdir, contextmanager, suppress
 
 import pytest
+import redis
 
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.config.spec import GATEWAY, GATEWAY_OFFSET, REDIS_OFFSET
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from tests.support.shell import BOUND_S, SMALL_LOG, cluster_in
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 
@@ -126,6 +129,36 @@ def test_a_new_process_that_fails_closes_the_ports(running):
     assert_refused(running)
     file.write_bytes(settings)
     running.document("up")
+
+
+def test_down_lets_a_worker_record_its_job(running):
+    base = running.remembered()["base_port"]
+    http = ("127.0.0.1", base + GATEWAY_OFFSET)
+
+    def is_stopping():
+        with socket.create_connection(http, BOUND_S) as probe, probe.makefile("rb") as response:
+            probe.sendall(b"GET /readyz HTTP/1.0\r\n\r\n")
+            return b"stopping" in response.read()
+
+    def take_jobs():
+        with suppress(redis.ConnectionError):
+            while True:
+                worker.lmove("jobs", "jobs")
+
+    def record_job():
+        wait_until(is_stopping, "the gateway drains")
+        return worker.set("taken", "job")
+
+    worker = redis.Redis("127.0.0.1", base + REDIS_OFFSET, retry=None)
+    with worker, ThreadPoolExecutor() as threads:
+        worker.rpush("jobs", "job")
+        worker.lmove("jobs", "jobs")
+        taking, recording = threads.submit(take_jobs), threads.submit(record_job)
+        running.document("down")
+    running.document("up")
+
+    taking.result()
+    assert recording.result()
 
 
 def test_up_moves_one_port_and_keeps_the_other_open_with_sockets_in_tmp(tmp_path, monkeypatch):
