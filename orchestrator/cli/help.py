@@ -17,7 +17,6 @@ def short_help() -> str:
 {_USAGE}
 Run, use and test a replicated key-value cache.
 {_table(EVERYDAY)}
-NODES is a name (n1), several (n1,n3), or a word such as leader or all.
 COMMAND --help explains a command; --help-all lists all. See also --version.
 documentation: {find_page("README.md")}
 """

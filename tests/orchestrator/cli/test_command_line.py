@@ -28,6 +28,7 @@ def test_help_has_the_everyday_commands_on_one_screen(arguments, capsys):
     lines = printed.out.splitlines()
     assert printed.err == ""
     assert [line.split()[0] for line in lines if line.startswith("  ")] == list(EVERYDAY)
+    assert {"init", "chaos"} <= set(EVERYDAY)
     assert "--help-all" in printed.out
     assert len(lines) < 24, "the prompt needs a line, too"
     assert max(map(len, lines)) <= 80
