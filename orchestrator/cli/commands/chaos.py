@@ -104,7 +104,7 @@ def run_chaos(call: CommandCall) -> int:
 def _play(call: CommandCall, file: Path, scenario: Scenario, seed: int) -> int:
     options, console, paths = call.options, call.console, call.paths
     with only_play(paths):
-        if not options.dry_run and repair(paths):
+        if not options.dry_run and repair(paths, console.note):
             console.note("the faults and keys that an earlier play had left are removed")
         scenario, warnings = admit(
             paths, scenario, seed, options.scenario, has_load=not options.no_load
@@ -129,7 +129,7 @@ def _repair(call: CommandCall) -> int:
     if call.options.dry_run:
         raise UsageError("--dry-run is only for `chaos run` and `chaos play`")
     with only_play(call.paths):
-        was_needed = repair(call.paths)
+        was_needed = repair(call.paths, call.console.note)
     done = "the faults of the last play are undone, and its keys are deleted"
     call.console.say(done if was_needed else "no play has left anything")
     call.console.document(repaired=was_needed)

@@ -113,6 +113,7 @@ class _Reading(SpecReader):
         self.steps = self._read_steps(tree.mark, parts["steps"])
         self.last_node = _last_node(self.nodes, self.steps, self.duration_ms)
         numbered = [f"n{k}" for k in range(1, self.last_node + 1)]
+        self._is_played = bool(members)
         self._check_selectors(list(members) if len(members) == self.last_node else numbered)
 
     def scenario(self, fallback: str) -> Scenario:
@@ -234,7 +235,8 @@ class _Reading(SpecReader):
         for mark, step in self._selectors:
             if is_on_load(step.action, step.selector):
                 setting = LOAD_PROCESSES[step.selector]
-                if f"{setting}_bytes" not in self.values:
+                # A play refuses the step in any case, so the setting would not help.
+                if f"{setting}_bytes" not in self.values and not self._is_played:
                     what = f"there is no {step.selector}; set `load.{setting}`"
                     self.problem(mark, f"{step.action}: {what}")
             elif step.action == "damage" and self.spec.durability == "memory":

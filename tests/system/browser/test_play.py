@@ -136,3 +136,19 @@ def test_a_caption_outlasts_the_gateway_and_a_killed_play_names_its_repair(
     page.see("#scenario.warn", "No verdict.")
     page.button("Hide").click()
     page.tab.locator("#scenario").wait_for(state="hidden")
+
+
+@pytest.mark.parametrize(
+    ("step", "code", "tone", "text"),
+    [
+        ("run: exit 3", 1, "bad", "Failed."),
+        ("start: down", 2, "warn", "Undecided. No fault was injected"),
+    ],
+)
+def test_the_banner_of_a_play_that_has_not_passed(page, own_shell, step, code, tone, text):
+    (own_shell.folder / "own.yaml").write_text(f"duration: 1s\nsteps: [{{at: 0s, {step}}}]")
+
+    own_shell.document("chaos", "play", "own.yaml", "--no-load", code=code)
+
+    page.see(f"#scenario.{tone}", text)
+    assert "exit 3" not in page.text("#scenario"), "a command may have secrets"

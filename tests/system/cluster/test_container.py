@@ -43,6 +43,7 @@ def test_one_container_serves_a_cluster_and_keeps_its_data_in_a_volume(programs,
         assert "without TLS" in (first.volume / ".cluster/logs/gateway.log").read_text()
         wait_until(lambda: first.execute(*health_check()).returncode == 0, "it is healthy")
         check_http(first.publish(HTTP_PORT))
+        check_play(first)
         check_failover(first)
         check_that_the_password_is_hidden(first)
 
@@ -80,6 +81,16 @@ def check_http(port):
     assert status("/api/v1/cluster", Authorization=bearer, Host="cache:7480") == 200
     assert status("/api/v1/cluster", Authorization=bearer, Host="other.example") == 403
     assert status("/api/v1/cluster", Authorization=bearer, Origin="http://127.0.0.1:1") == 403
+
+
+def check_play(container):
+    scenario = container.volume / "talk.yaml"
+    scenario.write_text("load: {protocol: redis}\nsteps: [{at: 0s, isolate: one-follower}]")
+    scenario.chmod(0o644)
+    played = container.execute("raftcache", "chaos", "play", "talk.yaml", "--step", input="\n\n")
+    assert played.returncode == 0, played
+    assert "http://127.0.0.1:7480/" in played.stdout
+    assert UNIQUE_PART not in played.stdout + played.stderr
 
 
 def check_failover(container):

@@ -62,8 +62,9 @@ class HistoryRecorder:
         self.is_paused = False
         """Whether the clients write only to :data:`UNRECORDED_KEY`, so that no memory is used."""
         self.unrecorded_ms: list[tuple[float, float]] = []
-        """The times of the first and the last acknowledged write of each pause."""
+        """The periods of the pauses in which writes were acknowledged."""
         self._paused_ms = 0.0
+        self._longest_gap_ms = 0.0
         self._writer = None if file is None else HistoryWriter(file, self.header)
         self._numbers = itertools.count()
         self._lock = threading.Lock()
@@ -84,6 +85,7 @@ class HistoryRecorder:
     def pause(self) -> None:
         """Ask the clients to record nothing until :meth:`resume`."""
         self._paused_ms = time.monotonic() * 1_000
+        self._longest_gap_ms = 0.0
         self.is_paused = True
 
     def resume(self) -> None:
@@ -91,13 +93,19 @@ class HistoryRecorder:
         self.is_paused = False
 
     def note_unrecorded_write(self) -> None:
-        """Note that a write was acknowledged during a pause, which is thus no outage."""
+        """Note that a write was acknowledged during a pause.
+
+        Only the longest gap so far begins a new period. That keeps the worst outage of the pause.
+        """
         with self._lock:
             first_ms = now_ms = time.monotonic() * 1_000
             if not self.is_paused:
                 return
             if self.unrecorded_ms and self.unrecorded_ms[-1][0] >= self._paused_ms:
-                first_ms, _ = self.unrecorded_ms.pop()
+                gap_ms = now_ms - self.unrecorded_ms[-1][1]
+                if gap_ms <= self._longest_gap_ms:
+                    first_ms, _ = self.unrecorded_ms.pop()
+                self._longest_gap_ms = max(self._longest_gap_ms, gap_ms)
             self.unrecorded_ms.append((first_ms, now_ms))
 
     def record(

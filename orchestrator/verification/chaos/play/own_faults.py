@@ -1,5 +1,7 @@
 """Keeps the faults of a play apart from the faults that others inject into the same cluster."""
 
+import time
+from collections.abc import Callable
 from contextlib import closing
 
 from msgspec.structs import replace
@@ -9,15 +11,16 @@ from raftcache.monitoring.health.links import is_cut
 
 from ....admin.cluster import UP
 from ....admin.faults import FaultList
+from ....admin.observe.start_progress import StartProgress
 from ....admin.observe.view import ClusterView
 from ....errors import CheckFailed, NoQuorum
-from ....hosting.access import observe, observe_once, prober_of, require_running
+from ....hosting.access import LocalAccess, observe, observe_once, prober_of, require_running
 from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.paths import Paths
 from ....hosting.folder.state import load_existing
 from ....hosting.guard import require_expendable
 from ....hosting.last_copy import OnlyCopy
-from ....progress import polling
+from ....progress import Deadline
 from ..injection.faults import FOLLOW_SECONDS, HEAL_SECONDS_MAX, FaultInjector
 from ..injection.record import Fault
 from ..injection.schedule import Readiness
@@ -27,6 +30,8 @@ OWNER = "play-"
 ENDING_ACTIONS = ("kill", "stop", "restart")
 _SLOWNESS_WITHIN_LIMITS = 10
 """Up to this factor of slow motion, the usual limits of waits suffice."""
+_BYTES_WITHIN_LIMITS = 32 * 2**20
+"""The same for the data, which a node loads when it starts."""
 
 
 def of_others(faults: FaultList) -> FaultList:
@@ -60,8 +65,10 @@ class PlayReadiness(Readiness):
     def __init__(self, paths: Paths) -> None:
         self._paths = paths
         state = load_existing(paths)
-        self.patience = max(1.0, state.slowness / _SLOWNESS_WITHIN_LIMITS)
         view = observe_once(paths, state)
+        size = max(node.reported.sizes.bytes or 0 for node in view.nodes)
+        self._slowness = max(1.0, state.slowness / _SLOWNESS_WITHIN_LIMITS)
+        self.patience = max(self._slowness, size / _BYTES_WITHIN_LIMITS)
         self._absent = {node.name for node in state.nodes}.difference(view.running)
         self._was_ready = view.ready
 
@@ -69,7 +76,7 @@ class PlayReadiness(Readiness):
         """Return what a step has to wait for, if anything."""
         return super().find_missing(self._expected(view, faults), faults)
 
-    def await_recovery(self) -> ClusterView:
+    def await_recovery(self, notify: Callable[[str], None]) -> ClusterView:
         """Wait until the nodes have caught up, as far as others allow; return only these nodes.
 
         Raises:
@@ -77,17 +84,23 @@ class PlayReadiness(Readiness):
             CheckFailed: they have not, although there is no fault.
         """
         state = load_existing(self._paths)
-        seconds = HEAL_SECONDS_MAX * self.patience
+        deadline = Deadline(None, HEAL_SECONDS_MAX * self._slowness)
+        progress = StartProgress(deadline, notify, LocalAccess(self._paths).last_log_lines)
         with closing(prober_of(self._paths, state)) as prober:
-            for _ in polling(seconds, FOLLOW_SECONDS):
+            while not deadline.has_passed:
                 view = observe(self._paths, state, prober)
                 require_running(self._paths, view)
                 faults = FaultFile(self._paths).faults
                 if faults and (obstacle := view.obstacle()):
                     raise NoQuorum(f"other faults remain: {obstacle.reason}", hint=obstacle.remedy)
+                expected = self._expected(view, faults)
                 if not (missing := self.find_missing(view, faults)):
-                    return self._expected(view, faults)
-        problem = f"the play has waited {seconds:g} s for {missing}"
+                    return expected
+                if not faults.links:  # Behind a slow link, a node may advance and never catch up.
+                    late = [node.name for node in expected.nodes if node.state != "ready"]
+                    progress.update(view, late)
+                time.sleep(FOLLOW_SECONDS)
+        problem = f"the play has waited {deadline} for {missing}"
         if faults or not self._was_ready:
             raise NoQuorum(f"{problem}, but the cluster has had other faults")
         raise CheckFailed(problem)

@@ -36,7 +36,7 @@ from ....hosting.folder.paths import FILE_VARIABLE, Paths
 from ....hosting.lifecycle.cleanup import CleanupStack
 from ....hosting.supervision.gateway import owner_token
 from ...checker.check import Judgement as Verified
-from ...checker.history import History, Text
+from ...checker.history import UNCHANGING, History, Text
 from ...checker.linearizability import Verdict
 from ...checker.projection import by_key
 from ...checker.simplify import simplify
@@ -47,6 +47,7 @@ from ..load.redis_operations import PREFIX as REDIS_PREFIX
 from ..load.workload import Workload
 from ..reporting import results as files
 from ..reporting.descriptions import describe, describe_end
+from ..reporting.outages import Window
 from ..reporting.printer import Printer
 from ..reporting.results import Results
 from ..runner import ScenarioRun
@@ -84,7 +85,7 @@ def play_scenario(
     Raises:
         OrchestratorError: the play was ended early.
     """
-    repair(paths)  # With --repeat, the previous play may have left keys.
+    repair(paths, note)  # With --repeat, the previous play may have left keys.
     folder = files.make_folder(runs, scenario.name)
     write_private(folder / files.SCENARIO, file.read_bytes())
     load = replace(scenario.load, prefix=f"{KEY_PREFIX}{secrets.token_hex(6)}/")
@@ -113,6 +114,8 @@ class _Play(ScenarioRun):
         self._recovered: dict[str, str] | None = None
         """The endpoints of the nodes that have caught up; None until they were waited for."""
         self._doubts: list[str] = []
+        self._full_s: list[float] = []
+        """When a full cache has refused writes, counted from the start of the load."""
         load = scenario.load
         prefix = (REDIS_PREFIX if load.protocol == "redis" else "") + load.prefix
         self._changes = ChangeWatch(cluster.client_endpoints, prefix, self._key_file)
@@ -146,9 +149,8 @@ class _Play(ScenarioRun):
             except RequestError as error:
                 raise TryAgain(f"nothing was played: {error}", hint=f"{PROGRAM} status") from error
             results = self._run_load()
-            doubts = [*self._doubts, *filter(None, [self._clean_up()])]
-            unexplained = "no fault of the scenario was near"
-            windows = [replace(each, cause=each.cause or unexplained) for each in results.windows]
+            doubts = [*self._doubts, *filter(None, [self._clean_up(note)])]
+            windows = list(map(self._with_other_causes, results.windows))
             results = replace(
                 results, windows=windows, judgement=results.judgement.with_doubts(doubts)
             )
@@ -158,17 +160,30 @@ class _Play(ScenarioRun):
             self._publish(
                 phase="finished",
                 verdict="violated" if results.missed else results.judgement.verdict,
-                sentence=" ".join([*results.missed, results.judgement.sentence]),
+                sentence=self._public_sentence(results),
             )
         return results
 
-    def _clean_up(self) -> str:
+    def _with_other_causes(self, window: Window) -> Window:
+        cause = window.cause or "no fault of the scenario was near"
+        if any(0 <= at_s - window.begin_s <= window.ms / 1_000 for at_s in self._full_s):
+            cause = f"the cache was full; {cause}"
+        return replace(window, cause=cause)
+
+    def _public_sentence(self, results: Results) -> str:
+        """Return the verdict for the page, without the commands, which may have secrets."""
+        sentence = " ".join([*results.missed, results.judgement.sentence])
+        for expectation in self._commands.expectations:
+            sentence = sentence.replace(expectation.name, "the exit code of a command")
+        return sentence
+
+    def _clean_up(self, note: Callable[[str], None]) -> str:
         """Remove the faults and keys; return what is left, and why."""
         try:
             undo_listed_faults(self._paths)
             if self._recovered is None:
                 with suppress(NoQuorum):
-                    self._readiness.await_recovery()
+                    self._readiness.await_recovery(note)
             delete_keys(self._paths, self._published.prefix)
         except OrchestratorError as error:
             return f"the clean-up is incomplete ({error}); `{PROGRAM} chaos repair` completes it"
@@ -178,7 +193,7 @@ class _Play(ScenarioRun):
     def _end_early(self, error: BaseException, note: Callable[[str], None]) -> None:
         note("the play ends early; waiting for the nodes, and cleaning up")
         why = str(error) if isinstance(error, OrchestratorError) else "it was interrupted"
-        outcome = self._clean_up() or "its faults are undone, and none of its keys is left"
+        outcome = self._clean_up(note) or "its faults are undone, and none of its keys is left"
         sentence = f"Ended early: {why}; {outcome}."
         self._publish(phase="interrupted", sentence=sentence, next_step="", waits_for_enter=False)
         note(outcome)
@@ -242,7 +257,7 @@ class _Play(ScenarioRun):
         faults.undo_all()
         self._publish(phase="checking", next_step="")
         try:
-            view = self._readiness.await_recovery()
+            view = self._readiness.await_recovery(self.observer.say)
         except OrchestratorError as error:
             self._recovered = {}
             if not isinstance(error, NoQuorum):
@@ -257,13 +272,23 @@ class _Play(ScenarioRun):
     def _final_members(self) -> dict[str, str]:
         return self._recovered or {}
 
+    def _allow_for_full_cache(self, history: History) -> None:
+        writes = [operation for operation in history.operations if operation.op not in UNCHANGING]
+        self._full_s = [
+            (write.call_ns / 1e6 - self._log.zero_ms) / 1_000
+            for write in writes
+            if write.error == OverQuota.code
+        ]
+        if len(self._full_s) > sum(write.outcome == "ok" for write in writes):
+            self._doubts.append("the cache was full, and refused most writes")
+        expect = self.scenario.expect.without_requests()
+        if self._full_s and expect != self.scenario.expect:
+            self._doubts.append("the limits for requests do not apply to a full cache")
+            self.scenario = replace(self.scenario, expect=expect)
+
     def _verify(self, history: History, ignored: Container[Text] = ()) -> Verified:
         """Check the history. What a full cache or other clients may have caused is undecided."""
-        if any(operation.error == OverQuota.code for operation in history.operations):
-            expect = self.scenario.expect.without_requests()
-            if expect != self.scenario.expect:
-                self._doubts.append("the cache was full, so the limits for requests do not apply")
-            self.scenario = replace(self.scenario, expect=expect)
+        self._allow_for_full_cache(history)
         verified = super()._verify(history, ignored)
         if verified.verdict is Verdict.VALID:
             return verified

@@ -282,7 +282,7 @@ def _cause(window: Window) -> str:
     until = " until the end" if window.end_s is None else ""
     cause = window.cause or "no fault was near"
     elected_s = window.last_election_s
-    leader = "" if elected_s is None else f"; a new leader at {elected_s:.3f} s"
+    leader = "" if elected_s is None else f"; a leader was elected at {elected_s:.3f} s"
     return f"from {window.begin_s:.3f} s{until}: {cause}{leader}"
 
 

@@ -55,11 +55,16 @@ function drawPlay(play, isStale) {
   set(byId("scenario-progress"), { max: play.steps || 1, value: play.number });
   write(byId("scenario-note"), headline ? "" : noteOf(play, isStale));
   write(byId("scenario-result"), headline && `${headline}.`);
-  write(byId("scenario-caption"), headline ? play.sentence.replaceAll("`", '"') : play.caption || play.step || "The scenario begins.");
+  write(byId("scenario-caption"), headline ? afterHeadline(play.sentence) : play.caption || play.step || "The scenario begins.");
   writeLine("scenario-step", play.step || "no step yet");
   writeLine("scenario-next", play.next_step || "the verdict");
   byId("scenario-steps").hidden = Boolean(headline);
   shrinkToFit(byId("scenario-text"));
+}
+
+/* The headline replaces the word with which the terminal begins the verdict. */
+function afterHeadline(sentence) {
+  return sentence.replace(/^[A-Z]+: (.)/, (_, first) => first.toUpperCase()).replaceAll("`", '"');
 }
 
 function noteOf({ phase, waits_for_enter }, isStale) {

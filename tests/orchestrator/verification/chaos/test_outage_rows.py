@@ -1,5 +1,7 @@
 """The outages in the summary of a run."""
 
+from msgspec.structs import replace
+
 from orchestrator.verification.chaos.reporting.outages import Window
 from orchestrator.verification.chaos.reporting.results import outage_rows
 
@@ -20,3 +22,9 @@ def test_a_shortened_list_keeps_the_longest_outages_in_their_order():
 def test_a_list_that_fits_is_complete():
     assert outage_rows(WINDOWS, 4) == outage_rows(WINDOWS, None)
     assert len(outage_rows(WINDOWS, 4)) == 4
+
+
+def test_the_winner_of_an_election_is_not_called_new():
+    rows = outage_rows([replace(WINDOWS[0], last_election_s=0.05)], None)
+
+    assert " ".join(" ".join(rows).split()).endswith("; a leader was elected at 0.050 s")

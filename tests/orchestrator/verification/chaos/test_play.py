@@ -1,13 +1,19 @@
 """`chaos play` on running clusters that have other keys, clients and faults."""
 
+import itertools
 import shlex
 import signal
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
+from orchestrator import progress
+from orchestrator.admin.observe import start_progress
+from orchestrator.errors import CheckFailed
 from orchestrator.hosting import selection
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.folder.authentication import owner_key_file
@@ -15,10 +21,12 @@ from orchestrator.hosting.folder.fault_file import FaultFile
 from orchestrator.hosting.supervision import supervisor
 from orchestrator.verification.chaos import runner
 from orchestrator.verification.chaos.collection_commands import TYPES_IN_MIX
+from orchestrator.verification.chaos.play import own_faults
 from orchestrator.verification.chaos.play import runner as play_runner
 from orchestrator.verification.chaos.reporting import analysis
 from orchestrator.verification.chaos.scenario import NATIVE_ONLY, OPERATIONS
 from raftcache import Client
+from raftcache.errors import OverQuota
 from raftcache.monitoring.play import read_play
 from tests.support.reports import embedded
 from tests.support.shell import SMALL_LOG, Shell
@@ -207,6 +215,7 @@ def test_faults_of_the_user_outlast_the_play_and_its_repair_steps(site, before_e
         ("steps: [{at: 0s, kill: n1}, {at: 9s, damage: n1}]", "damages files"),
         ("steps: [{at: 0s, add: 1}]", "changes the members"),
         ("steps: [{at: 0s, remove: n1}]", "changes the members"),
+        ("steps: [{at: 0s, kill: gateway}]", "needs a gateway of its load"),
         ("load: {work_queue: 1MiB}\nsteps: []", "size of the cache"),
         ("load: {keys: 10000, value: 1MiB}\nsteps: []", "has no room"),
         ("cluster: {nodes: 5}\nsteps: [{at: 0s, kill: n5}]", "for 5 nodes"),
@@ -249,6 +258,45 @@ def test_status_names_the_repair_after_sigkill(site):
     assert site.published().phase == "killed"
     assert "chaos repair" in site.shell("status")[1]
     assert site.shell.document("chaos", "repair")["repaired"]
+
+
+@pytest.mark.parametrize("advances", [True, False])
+def test_a_node_may_take_long_to_recover_while_it_advances(site, monkeypatch, advances):
+    ready = wait_until(lambda: (view := Cluster(site.paths).status()).ready and view)
+    readiness = own_faults.PlayReadiness(site.paths)
+    follower, *others = sorted(ready.nodes, key=lambda node: node.name == ready.leader)
+    clock = Mock(monotonic=Mock(return_value=0))
+
+    def observe(*_):
+        clock.monotonic.return_value += 10
+        late = replace(follower, state="behind", applied=clock.monotonic() if advances else 1)
+        return ready if clock.monotonic() > 300 else replace(ready, nodes=[late, *others])
+
+    notes = []
+    with monkeypatch.context() as patch:
+        patch.setattr(own_faults, "observe", observe)
+        patch.setattr(progress, "time", clock)
+        patch.setattr(start_progress, "time", clock)
+        with nullcontext() if advances else pytest.raises(CheckFailed):
+            readiness.await_recovery(notes.append)
+
+    assert f"{follower.name} has applied" in notes[0]
+
+
+def test_a_cache_that_refuses_most_writes_is_undecided_and_named(tmp_path, before_enter):
+    settings = "nodes: 1\ncache: {max_bytes: 4MiB, eviction: volatile-lru}\n"
+    with running(tmp_path, SMALL_LOG + settings) as site:
+        for size in (100_000, 3_000, 1):
+            with suppress(OverQuota):
+                for number in itertools.count():
+                    site.client.set(f"{size}/{number}", bytes(size))
+        before_enter(lambda: None)
+        load = "load: {keys: 2, mix: {set: 1}}"
+
+        result = site.play(f"{load}\nsteps: [{{at: 0s, run: sleep 0.3}}]", "--step", code=2)
+
+        assert "the cache was full" in result["sentence"]
+        assert "the cache was full" in result["unavailable"][0]["cause"]
 
 
 def test_a_cluster_in_memory_survives_also_with_a_fault_of_the_user(tmp_path, before_enter):

@@ -1,15 +1,17 @@
 """The rules of `chaos play` that need no cluster."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from orchestrator.errors import BadConfiguration
 from orchestrator.verification.chaos.injection.record import Fault
-from orchestrator.verification.chaos.load.recording import HistoryRecorder
+from orchestrator.verification.chaos.load import recording
 from orchestrator.verification.chaos.parser import parse_scenario, read_scenario
 from orchestrator.verification.chaos.play.admission import why_memory_is_lost, why_temporary
 from orchestrator.verification.chaos.play.pace import describe_next, find_next, stretch
 from orchestrator.verification.chaos.reporting.event_log import SPARSE_EVENTS_MAX, EventLog
-from orchestrator.verification.chaos.reporting.outages import gaps_ms
+from orchestrator.verification.chaos.reporting.outages import longest_gap_ms
 from orchestrator.verification.chaos.scenario import SHIPPED, plan, shipped
 
 
@@ -81,14 +83,16 @@ def test_the_order_of_steps_and_undoings(length, is_blocked, expected):
     assert describe_next(find_next(steps, [kill], is_blocked=is_blocked)) == expected
 
 
-def test_a_pause_of_the_recording_takes_one_period_and_is_no_outage():
-    recorder = HistoryRecorder()
+def test_a_pause_of_the_recording_keeps_its_longest_outage_in_bounded_memory(monkeypatch):
+    writes_s = [*range(1, 100), *range(130, 1_000, 2)]
+    monkeypatch.setattr(recording, "time", Mock(monotonic=Mock(side_effect=[0, *writes_s])))
+    recorder = recording.HistoryRecorder()
     recorder.pause()
-    for _ in range(100):
+    for _ in writes_s:
         recorder.note_unrecorded_write()
 
-    ((first, last),) = recorder.unrecorded_ms
-    assert gaps_ms([], 0, last + 1, recorder.unrecorded_ms) == [(0, first), (last, last + 1)]
+    assert len(recorder.unrecorded_ms) == 3
+    assert longest_gap_ms([], 0, 1_000_000, recorder.unrecorded_ms) == 31_000
 
 
 @pytest.mark.parametrize(("terms", "kept"), [([1] * 50, 1), (range(1_100), SPARSE_EVENTS_MAX)])
