@@ -6,7 +6,7 @@ Events can be lost while a node starts, so a cause may be missing. It must not c
 from raftcache.monitoring.narration.event_times import causes_of, step_of
 from raftcache.monitoring.narration.stream import time_of
 
-DOWN = {"ended", "stopped", "paused"}
+DOWN = {"ended", "killed", "stopped", "paused"}
 
 
 def assert_causes_come_first(events, *, with_processes=False):

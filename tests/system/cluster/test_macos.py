@@ -94,7 +94,7 @@ def test_gateways_and_commands_work(mac, base_port):
     mac.run("raftcache", "kill", "n1", "--no-wait")
     events = f"http://127.0.0.1:{base_port + GATEWAY_OFFSET}/api/v1/events"
     with urllib.request.urlopen(events, timeout=BOUND_S) as lines:
-        assert any(b'"process":"ended"' in line for line in lines)
+        assert any(b'"process":"killed"' in line for line in lines)
     mac.run("raftcache", "start")  # With `durability: os`, this needs the boot ID.
 
     with redis.Redis("127.0.0.1", base_port + REDIS_OFFSET, socket_timeout=BOUND_S) as client:
