@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Any, Final, NamedTuple
 
-OVERTAKEN_BY: Final = 20
+OVERTAKEN_BY: Final = 10
 """A job is delayed if it first runs after a job that was sent this many places behind it."""
 
 

@@ -13,7 +13,7 @@ job is sent during a fault. At the end, the workers empty their queues. They rec
 files; the results that they store are not checked.
 
   lost      The job never ran, and its library has no means to find it.
-  delayed   It ran, but after a job that was sent at least 20 places behind it.
+  delayed   It ran, but after a job that was sent at least 10 places behind it.
   stranded  It has not run yet, and waits for a timeout of its library.
   failed    Its library lists it as failed, now or after a timeout. It may have run.
   repeated  It ran more than once, or it ran and will be requeued after a timeout.
