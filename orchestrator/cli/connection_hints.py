@@ -44,7 +44,7 @@ def print_connection_hints(
         placeholder = "#token=TOKEN" if has_tokens and not token else ""
         console.say(f"open    {page}{placeholder}   shows and controls the cluster")
     else:
-        console.say(f"page    {_how_to_get_page(paths, state)}")
+        console.say(how_to_get_page(paths, state))
     if has_tokens:
         console.say(f"tokens  {from_here(paths.tokens)}   {_use_of_tokens(state)}")
     console.say(f"try     {PROGRAM} set greeting hello && {PROGRAM} get greeting")
@@ -60,9 +60,10 @@ def print_connection_hints(
     }
 
 
-def _how_to_get_page(paths: Paths, state: ClusterState) -> str:
+def how_to_get_page(paths: Paths, state: ClusterState) -> str:
+    """Return the line for a cluster without a live page."""
     setting = "`http: auto` to `gateway` in" if state.redis else "`gateway: {http: auto}` to"
-    return f"none; add {setting} {paths.file_name}, then:  {up_command(state)}"
+    return f"page    none; add {setting} {paths.file_name}, then:  {up_command(state)}"
 
 
 def _use_of_tokens(state: ClusterState) -> str:

@@ -21,7 +21,7 @@ from ...verification.chaos.reporting.results import Results, runs_beside
 from ...verification.chaos.runner import run_scenario
 from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
 from ..command import CommandCall, argument, command, number, switch
-from ..connection_hints import page_address
+from ..connection_hints import how_to_get_page, page_address
 from ..temporary_warning import warn_of_open_temporary_cluster
 
 _REPEATS_MAX = 1_000
@@ -118,7 +118,7 @@ def _play(call: CommandCall, file: Path, scenario: Scenario, seed: int) -> int:
         if page := page_address(state.gateway_url, owner_token(paths, state)):
             tell(f"watch it at {page}" + ("   with the password" if state.plaintext else ""))
         else:
-            tell(f"for a live page, set gateway.http: auto in {paths.file_name}, then {PROGRAM} up")
+            tell(how_to_get_page(paths, state))
         play = partial(
             play_scenario, paths, scenario, file=file, is_stepped=options.step, note=console.note
         )
