@@ -117,7 +117,7 @@ class _Exec:
     def begin(self) -> Plan | Waiting:
         """Return a plan if the transaction can share a request, and otherwise a coroutine."""
         client = self._client
-        if self._has_pops and self._backend.drain.is_active:
+        if self._has_pops and self._backend.drain.withholds(client.link.caller):
             return withhold()
         if self._writes or self._has_scripts:
             client.link.protect_reply()

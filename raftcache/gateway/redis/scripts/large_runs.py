@@ -125,7 +125,7 @@ class LargeRun:
         if len(self._replies) != len(self._script.steps):
             raise InternalError("a Lua process has not sent all replies", applied="no")
         if ending.calls.has_popped:
-            if self._backend.drain.is_active:
+            if self._backend.drain.withholds(self._script.caller):
                 raise withheld()
             self._backend.drain.note_job()
         responder.keep_cursors(ending)

@@ -251,7 +251,7 @@ class Scheduler:
         drain = self._backend.drain
         if not finished.calls.has_popped:
             return False
-        if not drain.is_active:
+        if not any(drain.withholds(member.caller) for member in group):
             drain.note_job()
             return False
         if len(group) == 1:

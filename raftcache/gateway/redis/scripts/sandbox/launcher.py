@@ -7,6 +7,7 @@ standard library, because the installed package may belong to another release by
 import gc
 import json
 import runpy
+import signal
 import sys
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import spec_from_file_location
@@ -54,6 +55,8 @@ class _Finder:
 
 def main() -> None:
     """Read the saved files, and run the module that the last argument names."""
+    # A service manager may signal all processes, but the gateway runs scripts during its drain.
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
     try:
         root, files = json.loads(sys.stdin.buffer.readline())
     except (ValueError, ConnectionError):  # The gateway has ended.

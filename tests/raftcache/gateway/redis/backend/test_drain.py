@@ -5,9 +5,11 @@ import asyncio
 import pytest
 
 from raftcache.gateway.redis.backend import drain
+from raftcache.gateway.redis.blocking import unacknowledged
 from raftcache.gateway.redis.commands.pops import POPS
 from raftcache.gateway.redis.commands.table import COMMANDS
-from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, read, run, send
+from tests.support.fake_node import refusal
+from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, mentions, read, run, send
 from tests.support.waiting import BOUND_S, wait_until
 
 LONG_SECONDS = 1_000
@@ -41,9 +43,12 @@ REMOVE_DUE = (
     "local due = redis.call('zrangebyscore', KEYS[1], 0, 5)"
     " redis.call('zremrangebyscore', KEYS[1], 0, 5)"
 )
+LARGE_SCRIPT = (
+    """EVAL "for n = 1, 2500 do redis.call('get', 'a') end return redis.call('lpop', 'l')" 0"""
+)
 SCRIPTS = [
     *(f'EVAL "return redis.call(unpack(ARGV))" 0 {text}' for text in PLAIN),
-    """EVAL "for n = 1, 2500 do redis.call('get', 'a') end return redis.call('lpop', 'l')" 0""",
+    LARGE_SCRIPT,
     """MULTI; EVAL "return redis.call('lpop', 'l')" 0; EXEC""",
     f'EVAL "{REMOVE_DUE} return due" 1 schedule',
     f'EVAL "{REMOVE_DUE} return due[1]" 1 schedule',
@@ -60,6 +65,7 @@ UNTOUCHED = [b":1\r\n"] * 4 + [b"*0\r\n"]
 def _only_the_test_lets_time_pass(monkeypatch):
     monkeypatch.setattr(drain, "DRAIN_SECONDS", LONG_SECONDS)
     monkeypatch.setattr(drain, "RECENT_SECONDS", LONG_SECONDS)
+    monkeypatch.setattr(drain, "LAST_JOB_SECONDS", LONG_SECONDS)
 
 
 @pytest.fixture
@@ -215,3 +221,84 @@ def test_a_pipeline_is_executed_and_answered_up_to_its_first_pop(cluster, jobs, 
     cluster.gateway.stop()
     assert jobs.is_closed()
     assert {"a", "b", "c", "l"}.intersection(cluster.names) == {"a", "b", "l"}
+
+
+def start_pipeline_before_the_drain(cluster, jobs, pop):
+    """Send two pops that can't share a commit, and begin the drain while the first is in flight."""
+    run(jobs, "RPUSH first a; RPUSH l b")
+    cluster.delay(is_write)
+    count = send(jobs, f"LPOP first 5000; {pop}")
+    cluster.await_delayed()
+    begin_drain(cluster)
+    return count
+
+
+@pytest.mark.sampled
+@pytest.mark.parametrize(
+    "pop",
+    [PLAIN[0], BLOCKING[0], TRANSACTIONS[0], SCRIPTS[0], LARGE_SCRIPT],
+)
+def test_a_pipeline_that_has_begun_is_finished(cluster, jobs, pop):
+    """If the connection were closed halfway, the client would discard the first job."""
+    count = start_pipeline_before_the_drain(cluster, jobs, pop)
+
+    cluster.recover()
+
+    assert read(jobs, count)[-1].endswith(b"$1\r\nb\r\n")
+    send(jobs, "LPOP l")
+    await_withheld(cluster, 1)
+
+
+def test_a_client_cannot_extend_its_pipeline_during_the_drain(cluster, jobs):
+    start_pipeline_before_the_drain(cluster, jobs, "PING")
+    send(jobs, "LPOP l")
+
+    cluster.recover()
+
+    await_withheld(cluster, 1)
+    assert "l" in cluster.names
+
+
+def test_a_job_is_requeued_if_its_worker_would_have_no_time_to_record_it(
+    cluster, jobs, monkeypatch
+):
+    monkeypatch.setattr(drain, "LAST_JOB_SECONDS", 0)
+    run(jobs, FILL)
+    cluster.delay(is_write)
+    send(jobs, "BLPOP l 0")
+    cluster.await_delayed()
+    begin_drain(cluster)
+
+    cluster.recover()
+    cluster.gateway.stop()
+
+    assert "l" in cluster.names
+    assert jobs.is_closed()
+
+
+def test_a_job_is_requeued_if_an_outage_and_a_stop_prevent_its_record(cluster, jobs, monkeypatch):
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", LONG_SECONDS)
+    run(jobs, "RPUSH l a; BLPOP l 0")
+    cluster.lose_majority()
+    send(jobs, "SET taken a")
+    wait_until(lambda: any(map(mentions("taken"), cluster.writes)))
+    cluster.pass_deadlines(2)
+
+    cluster.gateway.begin_stop()
+    assert jobs.is_closed()
+    cluster.recover()
+    cluster.gateway.stop()
+    cluster.store.expire(*cluster.store.sessions)
+
+    assert "l" in cluster.names
+
+
+def test_a_worker_that_waits_for_memory_gets_no_error(cluster, jobs):
+    run(jobs, "LPOP l")
+    cluster.answer(is_write, refusal("over_quota", "no", has_job_reserve=True))
+    send(jobs, "SET result a")
+    cluster.await_answered(mentions("result"))
+
+    cluster.gateway.stop()
+
+    assert jobs.is_closed()

@@ -117,6 +117,11 @@ def test_a_client_acknowledges_by_closing_its_connection(cluster, worker, resets
     assert "jobs" not in cluster.names
 
 
+def test_a_client_acknowledges_with_quit(cluster, worker):
+    assert worker.ask("QUIT") == OK
+    wait_until(lambda: not held_keys(cluster))
+
+
 def test_a_pop_is_acknowledged_at_the_time_limit(cluster, worker):
     cluster.advance(0.9 * KEEP_SECONDS)
     assert held_keys(cluster)

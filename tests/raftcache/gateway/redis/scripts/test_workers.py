@@ -128,6 +128,16 @@ def test_a_process_starts_without_memfd_create(monkeypatch):
 
 
 @pytest.mark.slow
+def test_a_process_outlasts_a_sigterm_for_all_processes_of_the_gateway():
+    async def main():
+        async with started() as (_, worker):
+            os.kill(worker.process.pid, signal.SIGTERM)
+            return await worker.call(Compile(b"return 7"), None)
+
+    assert asyncio.run(main()).replies == [[None]]
+
+
+@pytest.mark.slow
 def test_a_process_gets_neither_the_secrets_nor_the_sockets_of_the_gateway(monkeypatch):
     async def main():
         async with started() as (_, worker):
