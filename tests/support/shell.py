@@ -78,10 +78,10 @@ class Shell:
         self.folder = folder
         self.root = root
         if root != ROOT and _ANY_PORTS in yaml:
-            yaml = yaml.replace(_ANY_PORTS, f"base_port: {self._reserve_ports()}")
+            yaml = yaml.replace(_ANY_PORTS, f"base_port: {self.reserve_ports()}")
         (folder / "cluster.yaml").write_text(yaml)
 
-    def _reserve_ports(self) -> int:
+    def reserve_ports(self) -> int:
         """Reserve a range of ports for as long as this object exists; return its first.
 
         A command in another process would release the range that it chose when it ends, or even

@@ -2,7 +2,6 @@
 
 import contextlib
 import re
-import socket
 
 import pytest
 
@@ -42,11 +41,9 @@ def client(shell):
 @pytest.fixture(scope="module")
 def small(browser, tmp_path_factory):
     """Return a small cache whose gateway keeps its address when the cluster is replaced."""
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        gateway = f"gateway: {{http: '127.0.0.1:{listener.getsockname()[1]}'}}\n"
-    yaml = f"base_port: auto\nnodes: 1\ncache: {{max_bytes: 4MiB}}\n{gateway}"
-    made = Shell(tmp_path_factory.mktemp("proof"), yaml)
+    made = Shell(tmp_path_factory.mktemp("proof"), "")
+    yaml = "nodes: 1\ncache: {max_bytes: 4MiB}\ngateway: {http: auto}\n"
+    (made.folder / "cluster.yaml").write_text(f"base_port: {made.reserve_ports()}\n{yaml}")
     yield made
     made.end()
 
