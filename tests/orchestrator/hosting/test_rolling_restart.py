@@ -38,11 +38,9 @@ class SlowlyJoining:
     def transfer_leadership_from(self, _names):
         pass
 
-    def stop(self, names, _extend):
+    def restart(self, names, _extend, _notify):
         assert not self.learners, f"{names} stopped while {list(self.learners)} could not vote"
         self.stopped += names
-
-    def start(self, names):
         self.learners.update(dict.fromkeys(names, self._polls))
 
     def members(self):

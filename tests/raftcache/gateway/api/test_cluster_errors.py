@@ -131,7 +131,7 @@ def test_readiness_reveals_no_address_and_no_message_of_a_node():
 
 def test_concurrent_probes_share_one_read():
     client = AsyncMock()
-    context = Mock(client=client, ready_read=None)
+    context = Mock(client=client, ready_read=None, is_stopping=False)
 
     async def probe_twice():
         for _ in range(2):
