@@ -139,7 +139,7 @@ FILES, FOLDERS = 3, 4
         ("snapshot save ", [], FILES),
         ("snapshot --from n1 --force save ", [], FILES),
         ("snapshot save a --from n", ["n1", "n2"], 0),
-        ("chaos ", ["run", "list", "show"], 0),
+        ("chaos ", ["run", "play", "repair", "list", "show"], 0),
         ("demo f", ["failover", "figure-8"], 0),
         ("demo --break re", ["read-quorum"], 0),
         ("run --chaos stor", ["storm"], FILES),

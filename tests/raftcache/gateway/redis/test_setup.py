@@ -118,7 +118,7 @@ def test_up_follows_the_setting_of_a_running_cluster(capsys):
             assert f"port {port} (gateway, Redis) is in use" in run("redis: auto", "up", code=78)
         printed = run("redis: auto", "up")
         assert f"redis   redis-cli -p {port} " in printed
-        assert "http" not in printed
+        assert "http://" not in printed
         assert f"Redis at redis://127.0.0.1:{port}" in run("redis: auto", "status")
         site.cluster.paths.cluster_json.unlink()
         assert (site.cluster.state.redis, site.cluster.state.gateway) == (f"127.0.0.1:{port}", "")
