@@ -159,7 +159,7 @@ class RaftDriver:
             self._raft.postpone(entries[0].index - 1)
             self._scheduler.wake(Task.REPLICATE)
             return
-        budget.begin()
+        budget.begin_with_cpu_time()
         for entry in entries:
             snapshots.on_applied(len(entry.data))
             self.applied_bytes += len(entry.data)
@@ -173,7 +173,7 @@ class RaftDriver:
             if budget.is_used_up:
                 self._raft.postpone(entry.index)
                 break
-        snapshots.on_work(budget.spent_seconds)
+        snapshots.on_work(budget.spent_seconds, budget.cpu_seconds())
         if self._raft.has_unapplied:
             self._scheduler.wake(Task.REPLICATE)
             self._scheduler.wake_at_tick(*LOG_TIMERS)

@@ -85,6 +85,8 @@ class ServerSetup(NamedTuple):
 
     clock: Callable[[], float] | None = None
     """Returns monotonic seconds, for metrics and the budget of a turn."""
+    cpu_clock: Callable[[], float] | None = None
+    """Returns the processor seconds of the loop, which decide when a snapshot is due."""
     sync_times: Histogram | None = None
     """How long the syncs of the log take."""
     client_role: ClientRole | None = "write"
@@ -157,7 +159,7 @@ class Server(NodeContext):
             raft=raft,
             store=store,
             storage=storage,
-            budget=Budget(setup.clock),
+            budget=Budget(setup.clock, setup.cpu_clock),
             faults=setup.faults,
             metrics=NodeMetrics(setup.clock, setup.sync_times),
             on_refused=self._decoder.forget,

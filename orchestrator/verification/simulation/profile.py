@@ -49,6 +49,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     snapshot_log_bytes: int = DEFAULTS.snapshot_wal_bytes
     """The size of the log that triggers a snapshot. By default no run reaches it."""
     snapshots_kept: int = DEFAULTS.snapshots_kept
+    quick_start: bool = DEFAULTS.quick_start
     slice_bytes: int = 4096
     block_bytes: int = 512
     chunk_bytes: int = 4096

@@ -145,6 +145,7 @@ class SnapshotInProgress:
     tail_start: Index
     """The entries up to this one are not kept for followers (``when_due``)."""
     cut_bytes: int = 0
+    cpu_seconds: float = 0.0
     writer: SnapshotWriter | None = None
     queued: int = 0
     read_to_end: bool = False

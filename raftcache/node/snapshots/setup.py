@@ -54,6 +54,8 @@ class SnapshotSetup(msgspec.Struct, frozen=True):
     kept: int
     """How many snapshots stay on disk, if there is room. The log reaches back to the oldest."""
     sizes: SnapshotSizes = SnapshotSizes()
+    quick_start: bool = False
+    """Whether to keep the replay short, however much that writes (``when_due``)."""
     release_memory: Callable[[], None] | None = None
     """Returns freed memory to the system, where the jobs run; None: that is not necessary."""
     wall_clock: Callable[[], float] | None = None

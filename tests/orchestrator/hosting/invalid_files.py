@@ -51,7 +51,10 @@ REFUSALS = [
     ("hello", "1:1: expected settings, such as `nodes: 3`"),
     (
         "storage: 5",
-        "1:10: storage: expected settings: durability, segment, snapshot_wal, snapshots_kept",
+        (
+            "1:10: storage: expected settings: durability, segment, snapshot_wal, snapshots_kept, "
+            "quick_start"
+        ),
     ),
     ("nodes: [3]", "1:8: nodes: expected a single value"),
     # Whole numbers.

@@ -218,6 +218,7 @@ class Process:
                 runner=self.worker,
                 log_bytes=profile.snapshot_log_bytes,
                 kept=profile.snapshots_kept,
+                quick_start=profile.quick_start,
                 sizes=profile.sizes(),
             ),
             options=profile.options(),

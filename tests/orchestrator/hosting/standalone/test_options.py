@@ -26,6 +26,7 @@ EXAMPLES = {
     "storage-segment": "1MiB",
     "storage-snapshot-wal": "2MiB",
     "storage-snapshots-kept": "3",
+    "storage-quick-start": "true",
     "cache-max-bytes": "1GiB",
     "cache-eviction": "none",
     "cache-max-job-percent": "40",

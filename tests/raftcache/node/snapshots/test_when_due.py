@@ -1,10 +1,12 @@
 """A snapshot is due by the size of the log, and by the time that its replay would take."""
 
+import itertools
+
 import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import Profile
-from raftcache.node.turn_budget import APPLY_MS, APPLY_STEPS
+from raftcache.node.turn_budget import APPLY_MS, APPLY_STEPS, Budget
 from tests.support.simulated_nodes import (
     SNAPPY,
     caught_up,
@@ -18,7 +20,8 @@ from tests.support.simulated_nodes import (
 )
 
 ENTRIES = 60
-BY_TIME = Profile(replay_seconds=ENTRIES * APPLY_MS / APPLY_STEPS / 1_000, slice_bytes=4_096)
+ENTRY_SECONDS = APPLY_MS / APPLY_STEPS / 1_000
+BY_TIME = Profile(replay_seconds=ENTRIES * ENTRY_SECONDS, slice_bytes=4_096)
 """A simulated entry takes as long as a slice. The log never reaches its size for a snapshot."""
 ALONE = msgspec.structs.replace(BY_TIME, nodes=1, history_bytes=1_024, value_bytes_max=10_000)
 
@@ -34,8 +37,8 @@ def entries_until_snapshot(cluster, node):
     pytest.fail("no snapshot was taken")
 
 
-def with_much_data():
-    cluster, node, _ = ready(profile=ALONE)
+def with_much_data(**changes):
+    cluster, node, _ = ready(profile=msgspec.structs.replace(ALONE, **changes))
     for number in range(200):
         assert cluster.ask(node, "set", key=b"large/%d" % number, value=bytes(10_000))["ok"]
     assert cluster.ask(node, "snapshot", admin=True, timeout_ms=60_000)["ok"]
@@ -52,9 +55,35 @@ def test_short_entries_make_a_snapshot_due_on_every_node() -> None:
 
 
 def test_the_longer_a_snapshot_takes_the_more_work_comes_before_the_next() -> None:
-    cluster, node = with_much_data()
+    cluster, node = with_much_data(quick_start=True)
 
     assert entries_until_snapshot(cluster, node) > 2 * ENTRIES
+
+
+@pytest.mark.parametrize(("quick_start", "more_seconds"), [(False, 0.2), (True, 0)])
+def test_a_start_may_replay_one_more_second_for_each_10_mb(quick_start, more_seconds) -> None:
+    sizes = dict.fromkeys(("slice_bytes", "block_bytes", "pace_bytes"), 2**22)
+    cluster, node = with_much_data(quick_start=quick_start, **sizes)
+    allowed = ENTRIES + more_seconds / ENTRY_SECONDS
+
+    assert 0.7 * allowed < entries_until_snapshot(cluster, node) < allowed + ENTRIES / 2
+
+
+def test_a_busy_host_causes_no_further_snapshots(monkeypatch) -> None:
+    clocks = [itertools.count(step=factor * ENTRY_SECONDS).__next__ for factor in (5, 1)]
+    monkeypatch.setattr("raftcache.node.server.Budget", lambda *_: Budget(*clocks))
+    cluster, node, _ = ready(profile=ALONE)
+
+    assert 0.7 * ENTRIES < entries_until_snapshot(cluster, node) < 1.5 * ENTRIES
+
+
+def test_nodes_without_a_disk_take_no_snapshot_for_a_start() -> None:
+    profile = msgspec.structs.replace(BY_TIME, durability="memory")
+    cluster, leader, followers = ready(profile=profile)
+
+    fill(cluster, leader, 3 * ENTRIES, size=1)
+
+    assert not any(cluster.published[name, "snapshot_started"] for name in (leader, *followers))
 
 
 def test_a_snapshot_is_due_when_most_of_the_data_is_gone() -> None:
@@ -119,7 +148,9 @@ def test_a_follower_gets_the_snapshot_instead_of_a_tail_with_much_work(missed, i
 
 
 def test_the_time_of_a_tiny_snapshot_is_not_scaled_up_to_an_installed_snapshot() -> None:
-    cluster, leader, (follower, _) = ready(profile=msgspec.structs.replace(ALONE, nodes=3))
+    cluster, leader, (follower, _) = ready(
+        profile=msgspec.structs.replace(ALONE, nodes=3, quick_start=True)
+    )
     assert cluster.ask(follower, "snapshot", admin=True)["ok"]
     lose(cluster, lambda source, target, _: follower in (source, target))
     for number in range(200):
