@@ -14,6 +14,8 @@ DEADLINE_BYTES: Final = 16
 """What a key takes besides its name and value, and what a deadline adds; part of version 5."""
 VALUES_IN_HISTORY: Final = 3
 """The history has room for this many of the largest values, whatever its setting."""
+BYTES_PER_REPLAY_SECOND: Final = 10_000_000
+"""A start may replay for one more second for this much snapshot."""
 PROCESS_BYTES: Final = 128 * MIB
 """The interpreter, the libraries, the reserve for locks, and tables and queues of a fixed size."""
 QUEUED_REQUESTS: Final = 32

@@ -23,7 +23,8 @@ ENV RAFTCACHE_NODE_HTTP=127.0.0.1:7490
 EXPOSE 7400 7500 7600 7479 7480
 # The check asks the gateway of a whole cluster, or else the node. It bypasses the proxy that Docker
 # may set for all containers. Before Docker 25, the first check also waits for the interval.
-HEALTHCHECK --interval=5s --retries=18 --start-period=30s \
+# The start period allows for a long replay of the log, and ends with the first success.
+HEALTHCHECK --interval=5s --retries=18 --start-period=3600s \
     CMD ["python", "-c", "import os, urllib.request as r; \
     route = '7480/readyz' if os.path.exists('.cluster') else '7490/livez'; \
     r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:' + route)"]

@@ -341,7 +341,7 @@ class RaftCluster:
         """Wait for a condition that needs a leader, unless there can be none."""
         if missing := self.status().obstacle():
             raise TryAgain(f"there can be no leader: {missing.reason}; {_as_methods(missing)}")
-        return self.cluster.wait(condition, seconds=READY_SECONDS_MAX)
+        return self.cluster.wait(condition)
 
     def _start(
         self, verb: str, nodes: Sequence[str], start: Callable[..., tuple[list[str], ClusterView]]

@@ -11,7 +11,7 @@ three times. The load pauses meanwhile, and each time ends when the follower has
 2. The follower is down while the load runs for --seconds again. It starts and catches up.
 3. The follower starts from a fresh snapshot.
 
-The bound is three times the last start, plus 5 s.
+The bound is three times the last start, plus 5 s, plus 1 s for each 10 MB of its snapshot.
 """
 
 import argparse
@@ -33,21 +33,27 @@ SHAPE: Final = (
     f"cache: {{max_bytes: 4GiB, never_evict: [{JOB_DATABASE}]}}\nstorage: {{durability: fsync}}\n"
 )
 HEADER: Final = """\
-| load | operations/s | longest log | after an absence | fresh snapshot | slowest / bound |
-| --- | ---: | ---: | ---: | ---: | ---: |"""
+| load | operations/s | longest log | after an absence | fresh snapshot | size | slowest / bound |
+| --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
 
 
 class Starts(NamedTuple):
-    """The durations of a follower's starts, in seconds."""
+    """The durations of a follower's starts, in seconds, and the size of its fresh snapshot."""
 
     longest_log: float
     after_absence: float
     fresh: float
+    snapshot_mb: float
+
+    @property
+    def durations(self) -> tuple[float, float, float]:
+        """The three starts, in their order."""
+        return self.longest_log, self.after_absence, self.fresh
 
     @property
     def share_of_bound(self) -> float:
         """The slowest start, divided by the bound."""
-        return max(self) / (3 * self.fresh + 5)
+        return max(self.durations) / (3 * self.fresh + 5 + self.snapshot_mb / 10)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -74,8 +80,9 @@ def main(given: argparse.Namespace) -> None:
                 next(steps)
                 rate = run_for(steps, given.seconds)
                 starts = measure_starts(site.cluster, steps, given.seconds)
-        durations = " | ".join(f"{seconds:.1f} s" for seconds in starts)
-        print(f"| {name} | {rate:,.0f} | {durations} | {starts.share_of_bound:.2f} |", flush=True)
+        durations = " | ".join(f"{seconds:.1f} s" for seconds in starts.durations)
+        bound = f"{starts.snapshot_mb:,.0f} MB | {starts.share_of_bound:.2f}"
+        print(f"| {name} | {rate:,.0f} | {durations} | {bound} |", flush=True)
 
 
 def fill_cache(cluster: Cluster, count: int) -> None:
@@ -112,7 +119,8 @@ def measure_starts(cluster: Cluster, steps: Steps, seconds: float) -> Starts:
     for _ in range(2):  # The first request may get a snapshot that began before the last write.
         take_snapshots(cluster, [follower])
     cluster.kill(follower)
-    return Starts(longest_log, after_absence, time_start(cluster))
+    size_bytes = max(cluster.paths.data(follower).glob("snapshot-*")).stat().st_size
+    return Starts(longest_log, after_absence, time_start(cluster), size_bytes / 1e6)
 
 
 def run_until_snapshot(cluster: Cluster, steps: Steps, name: str) -> int:

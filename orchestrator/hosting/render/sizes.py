@@ -4,9 +4,12 @@ import msgspec
 
 from raftcache.gateway.settings import HTTP_CONNECTIONS_MAX
 from raftcache.settings import GIB, MIB
-from raftcache.sizing import Sizing, gateway_memory_bytes
+from raftcache.sizing import BYTES_PER_REPLAY_SECOND, Sizing, gateway_memory_bytes
 
 from ..config.spec import Spec
+
+_SLOW_HOST_FACTOR = 4
+"""A replay is bounded in processor time, and a node may get only a quarter of a processor."""
 
 
 def memory_bytes(spec: Spec, clients: int | None = None) -> int:
@@ -41,7 +44,8 @@ def disk_gib(spec: Spec) -> int:
 
 def start_seconds(spec: Spec) -> int:
     """Return how long a node may take to load a cache full of small keys, and to apply its log."""
-    return 60 + 180 * -(-spec.cache_bytes // GIB)
+    replay_seconds = _sizing_of(spec).snapshot_bytes // BYTES_PER_REPLAY_SECOND
+    return 60 + 180 * -(-spec.cache_bytes // GIB) + _SLOW_HOST_FACTOR * replay_seconds
 
 
 def silent_seconds(spec: Spec) -> int:

@@ -1,6 +1,7 @@
 """The compose file for a trial on one host."""
 
 import os
+import re
 import subprocess
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -10,6 +11,7 @@ import yaml
 
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.render.compose import render_compose
+from tests.support.container import instructions
 
 from .checkers import complaints_of
 
@@ -18,6 +20,15 @@ pytest_plugins = ["tests.support.installed"]
 
 def rendered(text=""):
     return render_compose(parse_spec(text.encode()).spec)["compose.yaml"]
+
+
+def test_health_checks_wait_for_the_longest_replay_on_a_quarter_of_a_processor():
+    services = yaml.safe_load(rendered("cache: {max_bytes: 1536MiB}"))["services"]
+    of_image = re.search(r"--start-period=(\w+)", instructions("HEALTHCHECK")[0])[1]
+    replay_seconds = 1536 * 2**20 / 10e6
+
+    for period in (services["n1"]["healthcheck"]["start_period"], of_image):
+        assert int(period.removesuffix("s")) > 4 * replay_seconds
 
 
 @pytest.mark.slow

@@ -108,7 +108,7 @@ def test_the_unit_allows_all_file_descriptors_that_a_node_uses_at_most():
 def test_a_node_with_much_data_has_time_to_read_it():
     unit = rendered("hosts: [n1]\ncache: {max_bytes: 64GiB}")["raftcache.service"]
 
-    assert "TimeoutStartSec=11580s" in assignments(unit)
+    assert "TimeoutStartSec=39068s" in assignments(unit)
 
 
 def test_unit_does_not_restart_on_exit_codes_that_need_an_operator():
