@@ -97,7 +97,8 @@ def _awaited(view: ClusterView, diagnosis: Diagnosis) -> list[str]:
     """Return the nodes that are not ready, except nodes that answer and can't get any further."""
     if diagnosis.missing_majority():
         return [node.name for node in view.nodes if node.status is None]
-    late = [node.name for node in view.nodes if node.state != "ready"]
+    blocking = diagnosis.blocking_writes(view.leader)
+    late = [node.name for node in view.nodes if node.state != "ready" or node.name in blocking]
     stuck = diagnosis.cut_off(late) + diagnosis.with_lost_entries
     return [name for name in late if name not in stuck]
 
@@ -162,13 +163,11 @@ def _explain(
     if not view.supervisor_running:
         return TryAgain("the cluster was taken down meanwhile", hint=f"{PROGRAM} up")
     health = view.assess()
+    blocking = view.diagnose().blocking_writes(view.leader)
     lines = []
     for name in not_ready or [node.name for node in view.nodes]:
-        why = (
-            failed[name].words
-            if name in failed
-            else f"{health.node(name).word} after {seconds:.0f} s"
-        )
+        word = "without its files" if name in blocking else health.node(name).word
+        why = failed[name].words if name in failed else f"{word} after {seconds:.0f} s"
         alarms = [alarm for concerned, alarm in view.alarms if concerned == name]
         lines.append(f"{name} is not ready: {'; '.join([why, *alarms])}")
         # A node that refuses to start prints the reason as its last line.
@@ -177,7 +176,7 @@ def _explain(
     if view.faults:
         lines.append(f"faults between the nodes are in force:  {PROGRAM} heal   ends them")
     if view.leader is not None:
-        lines.append(f"{view.leader} leads, and the running nodes keep running")
+        lines += [*health.problems, f"{view.leader} leads, and the running nodes keep running"]
     else:
         lines.append(health.summary)
         lines.append("the nodes that were started keep running")

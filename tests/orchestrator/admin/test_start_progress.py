@@ -13,10 +13,11 @@ from orchestrator.admin.observe import start_progress
 from orchestrator.admin.observe.probe import Prober
 from orchestrator.admin.observe.start_progress import StartProgress
 from orchestrator.admin.observe.view import ClusterView
-from orchestrator.errors import TryAgain
+from orchestrator.errors import TryAgain, Unfinished
 from orchestrator.hosting import readiness
 from orchestrator.hosting.access import LocalAccess
 from orchestrator.hosting.folder.paths import Paths
+from raftcache.alarms import log_deleted
 from raftcache.node import main
 from tests.support.views import node, view_of
 
@@ -203,6 +204,34 @@ def test_other_nodes_may_hear_of_the_leader_a_little_later(
     found = readiness.await_ready(paths, None, seconds=SECONDS, names=["n1"])
 
     assert found is (early if stays_behind else late)
+
+
+def await_with_lost_files(folder, monkeypatch, lost, names):
+    alarms = dict.fromkeys(lost, (log_deleted(["identity"], ""),))
+    nodes = [
+        node(name, role=role, term=4, status={"alarms": list(alarms.get(name, ()))})
+        for name, role in [("n1", "leader"), ("n2", "follower"), ("n3", "follower")]
+    ]
+    monkeypatch.setattr(readiness, "observe", lambda *_: view_of(*nodes))
+    monkeypatch.setattr(readiness, "LATE_SECONDS", 0)
+    monkeypatch.setattr(readiness, "prober_of", lambda *_: Prober({}))
+    paths = Paths(folder / "cluster.yaml", folder)
+    return readiness.await_ready(paths, None, seconds=3600, names=names)
+
+
+@pytest.mark.parametrize("lost", [["n1"], ["n1", "n3"], ["n2", "n3"]])
+def test_a_leader_is_not_enough_while_writes_wait_for_lost_files(tmp_path, monkeypatch, lost):
+    with pytest.raises(Unfinished, match="writes are refused") as refusal:
+        await_with_lost_files(tmp_path, monkeypatch, lost, ["n1", "n2", "n3"])
+
+    assert f"restart {','.join(lost)}" in refusal.value.hint
+
+
+@pytest.mark.parametrize(("lost", "names"), [(["n3"], ["n1", "n2", "n3"]), (["n1", "n3"], ["n2"])])
+def test_lost_files_of_a_minority_or_of_other_nodes_delay_no_start(
+    tmp_path, monkeypatch, lost, names
+):
+    assert await_with_lost_files(tmp_path, monkeypatch, lost, names).leader == "n1"
 
 
 @pytest.mark.parametrize(
