@@ -30,14 +30,10 @@ def in_rounds(
     return results
 
 
-def ratio(pairs: Sequence[tuple[Sample, Sample]], field: str) -> tuple[str, str]:
-    """Compare one field of (new, old) pairs of samples, and return two table cells.
-
-    The first cell has the median, lowest and highest ratio. The second cell has the medians of the
-    new and the old samples.
-    """
+def ratio(pairs: Sequence[tuple[Sample, Sample]], field: str) -> str:
+    """Return the median, lowest and highest ratio of one field in (new, old) pairs of samples."""
     new, old = ([getattr(sample, field) for sample in side] for side in zip(*pairs, strict=True))
-    return spread_of(new, old), f"{median(new):,.1f} and {median(old):,.1f}"
+    return spread_of(new, old)
 
 
 def spread_of(values: Sequence[float], references: Sequence[float]) -> str:

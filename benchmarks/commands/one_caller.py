@@ -97,7 +97,7 @@ def report(names: Sequence[str], samples: Samples) -> str:
     for load, name, other in RATIOS:
         if name in names and other in names:
             pairs = list(zip(samples[name, load], samples[other, load], strict=True))
-            lines.append(f"| {load} | {name} | {other} | {ratio(pairs, 'p50_ms')[0]} |")
+            lines.append(f"| {load} | {name} | {other} | {ratio(pairs, 'p50_ms')} |")
     return "\n".join(lines)
 
 

@@ -22,6 +22,7 @@ from typing import Any, Final
 import msgspec
 import zmq
 
+from benchmarks.peers import collection_load
 from benchmarks.peers.redis_benchmark import redis_row
 from benchmarks.peers.system import ROOT
 from benchmarks.peers.work import (
@@ -114,6 +115,11 @@ def ours_queue(target: str, work: Work) -> Sample:
     from benchmarks.peers.queue_workers import measure  # noqa: PLC0415 - likewise
 
     return measure(target, work)
+
+
+def ours_redis(target: str, work: Work) -> Sample:
+    """Send commands on collections to the Redis gateway."""
+    return collection_load.measure(target, work)
 
 
 class _Caller(msgspec.Struct):
@@ -420,6 +426,7 @@ DRIVERS: Final[dict[str, Callable[[str, Work], Sample]]] = {
         ours_async,
         ours_async_each,
         ours_queue,
+        ours_redis,
         ours_fixed,
         etcd,
         redis,

@@ -16,6 +16,7 @@ from typing import IO, Self
 import msgspec
 import psutil
 
+from .usage import written_bytes
 from .work import CACHE_BYTES, CACHE_MIXES, MIXES, Sample, Work
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -112,14 +113,19 @@ class System:
         servers = [psutil.Process(pid) for pid in pids]
         self._expect(output, "begin")
         before = cpu_seconds(servers)
+        written_before = written_bytes(pids)
         began = time.perf_counter()
         self._expect(output, "end")
         spent = cpu_seconds(servers) - before
         seconds = time.perf_counter() - began
+        written = written_bytes(pids) - written_before
         sample = msgspec.json.decode(output.readline(), type=Sample)
+        operations = sample.per_second * seconds
         return msgspec.structs.replace(
             sample,
-            server_us=spent / (sample.per_second * seconds) * 1e6,
+            server_us=spent / operations * 1e6,
+            operations=operations,
+            written_bytes=written,
             resident_bytes=sum(server.memory_info().rss for server in servers),
         )
 
@@ -135,9 +141,11 @@ class System:
 
 
 class RaftCache(System):
-    """A cluster of three nodes, of any version of this project."""
+    """A cluster of three nodes, of any version. ``leader`` is the leader's endpoint."""
 
     job_database: int | None = None
+    settings = ""
+    """Further lines of cluster.yaml."""
 
     def __init__(
         self, name: str, durability: str, driver: str = "ours_req", checkout: Path = ROOT
@@ -148,7 +156,7 @@ class RaftCache(System):
 
     def start(self) -> None:
         """Start the cluster in a process that imports this version."""
-        settings = f"storage: {{durability: {self.durability}}}\n"
+        settings = f"storage: {{durability: {self.durability}}}\n{self.settings}"
         if self.is_cache:
             settings += f"cache: {{max_bytes: {CACHE_BYTES}B}}\n"
         elif self.job_database is not None:
@@ -156,11 +164,13 @@ class RaftCache(System):
         line = first_line(self.run("cluster_process.py", settings))
         if not line:
             raise SystemExit(f"{self.name}: the cluster did not start; see the messages above")
-        self.target, self.pids, self._cluster_folder = json.loads(line)
+        self.leader, self.pids, folder = json.loads(line)
+        self.target = self.leader
+        self.cluster_file = f"{folder}/cluster.yaml"
 
     def control(self, *arguments: str) -> None:
         """Run a command of this version's ``bin/cluster``."""
-        file = f"{self._cluster_folder}/cluster.yaml"
+        file = self.cluster_file
         command = [sys.executable, "-P", "-m", "orchestrator.cli", *arguments, "--file", file]
         done = subprocess.run(
             command, env=self._environment(), capture_output=True, text=True, check=False
@@ -175,7 +185,7 @@ class RaftCache(System):
 
 
 class Gateway(RaftCache):
-    """A cluster of three nodes with a Redis gateway. ``leader`` is the leader's endpoint."""
+    """A cluster of three nodes with a Redis gateway."""
 
     def __init__(self, name: str, durability: str, checkout: Path = ROOT) -> None:
         super().__init__(name, durability, "redis", checkout)
@@ -192,7 +202,6 @@ class Gateway(RaftCache):
         [process] = self.processes
         assert process.stdin is not None, "the input is a pipe"
         os.write(process.stdin.fileno(), b"\n")
-        self.leader = self.target
         self.target = first_line(process).rpartition(":")[2]
 
     def gateway_processes(self) -> list[psutil.Process]:

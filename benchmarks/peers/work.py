@@ -28,7 +28,7 @@ class Work(msgspec.Struct, frozen=True):
     """A load: each of ``callers`` waits for its reply before it sends the next request."""
 
     mix: str
-    """``set``, ``get`` (linearizable), ``90/10`` (gets to sets), ``queue``, or a cache mix."""
+    """``set``, ``get`` (linearizable), ``90/10``, ``queue``, ``collections``, or a cache mix."""
     callers: int
     seconds: float
     warm_up: float = WARM_UP_SECONDS
@@ -52,6 +52,12 @@ class Sample(msgspec.Struct, frozen=True):
     """Memory of all server processes at the end."""
     hit_ratio: float | None = None
     """The share of reads that found their key, in the cache workload."""
+    operations: float = 0.0
+    """The operations in the time during which the servers were observed."""
+    written_bytes: int = 0
+    """What all server processes have written for these operations."""
+    peak_bytes: int = 0
+    """The sum of the peak memory of all server processes, if it was measured."""
 
 
 def works_of(mixes: str, callers: str, seconds: float, batch: int = 1) -> list[Work]:

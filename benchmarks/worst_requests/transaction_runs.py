@@ -1,16 +1,15 @@
 """Measures a large transaction on a new cluster with the shipped limits and two gateways."""
 
-import re
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
-from pathlib import Path
 from typing import Final
 
 import psutil
 
 from benchmarks.peers.cluster import JOB_DATABASE, redis_port
 from benchmarks.peers.system import listening_processes
+from benchmarks.peers.usage import peak_bytes
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.verification.chaos.jobs.gateways import Gateways
 from orchestrator.verification.chaos.load.redis_connection import RedisConnection
@@ -77,9 +76,8 @@ def _process_at(address: str) -> psutil.Process:
 
 def _peak_mib(processes: Iterable[psutil.Process]) -> int:
     """Return the most resident memory that one of these processes has had."""
-    peaks_kib = [0]
+    peaks = [0]
     for process in processes:
         with suppress(OSError):
-            status = Path(f"/proc/{process.pid}/status").read_text(encoding="utf-8")
-            peaks_kib += map(int, re.findall(r"VmHWM:\s+(\d+)", status))
-    return max(peaks_kib) // 1_024
+            peaks.append(peak_bytes(process.pid))
+    return max(peaks) // 2**20

@@ -1,6 +1,8 @@
 """The comparison of the working tree with a commit."""
 
 import re
+import subprocess
+import sys
 
 import pytest
 
@@ -17,12 +19,34 @@ pytestmark = [
 ]
 
 
-def test_the_ratios_are_printed_with_their_spread():
-    quick = ("--seconds", "0.1", "--rounds", "2", "--callers", "2")
+def test_a_load_beside_resting_data_has_ratios_writes_and_memory():
+    require_program("redis-benchmark")
+    quick = ("--seconds", "0.1", "--rounds", "1", "--callers", "2")
 
-    _, row = run_benchmark("against", "HEAD", "--mix", "set", *quick).stdout.splitlines()
+    done = run_benchmark("against", "HEAD", "--client", "redis", "--beside", "1001x100", *quick)
 
-    assert re.match(r"set, 2 +(\d+\.\d+ \[\d+\.\d+-\d+\.\d+\] +){2}", row)
+    _, ratios, ours, theirs = done.stdout.splitlines()
+    assert re.match(r"  ratio to \w+ +(\d+\.\d+ \[\d+\.\d+-\d+\.\d+\] *){2}", ratios)
+    for row in (ours, theirs):
+        assert re.search(r" us +[\d,]+ B +[1-9][\d,]+ MiB$", row)
+
+
+def test_sigterm_lets_a_benchmark_clean_up_even_if_it_is_repeated():
+    program = """
+import runpy, signal, benchmarks.cli
+def main(arguments):
+    try:
+        signal.raise_signal(signal.SIGTERM)
+    finally:
+        signal.raise_signal(signal.SIGTERM)
+        print("cleaned up")
+benchmarks.cli.main = main
+runpy.run_module("benchmarks", run_name="__main__")
+"""
+
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
+
+    assert (done.returncode, done.stdout) == (143, b"cleaned up\n")
 
 
 def test_scripts_and_pipelines_are_compared_with_a_commit_and_with_incr():
