@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 
+from .change_waits import await_change
 from .client_base import ClientBase, Endpoints, Folder
 from .commands import Commands
 from .connections.blocking.background_transport import BackgroundTransport
@@ -14,6 +15,7 @@ from .connections.blocking.driver_pool import DriverPool
 from .connections.blocking.session import BlockingSessionManager
 from .connections.blocking.transport import Interrupted
 from .connections.shared.session_manager import Cleanup
+from .connections.shared.threads import refuse_eventlet
 from .connections.shared.zmq_context import warn_of_dropped
 from .fixture_client import local_client
 from .locks.locks import Lock, OnRisk
@@ -58,9 +60,9 @@ class Client(Commands[V], ClientBase[V], Closeable):
     Every method raises a :class:`raftcache.errors.DefiniteError` if the operation had no effect and
     never will, and a :class:`raftcache.errors.IndefiniteError` if a write may have taken effect.
 
-    A background thread keeps the session alive until :meth:`close`. Threads can share a client, and
-    do not wait for each other. After a fork, the client also works in the child process, with
-    connections and a session of its own; the locks remain the parent's.
+    A background thread keeps the session alive until :meth:`close`. Threads can share a client.
+    After a fork, the client also works in the child process, with connections and a session of its
+    own; the locks remain the parent's.
     """
 
     @overload
@@ -307,13 +309,12 @@ class Client(Commands[V], ClientBase[V], Closeable):
         raise TypeError("a Client can't call a coroutine function: use an AsyncClient")
 
     def _await_change(self, step: Changed) -> object | None:
-        start = partial(self.watch, step.key, prefix=step.prefix, from_rev=step.from_rev)
-        if step.kept is not None:
-            return step.kept.next(start, step.seconds)
-        with start() as watch:
-            return watch.next(step.seconds)
+        codec = self._requests.codec
+        cursor = Cursor(codec, step.key, step.prefix, from_rev=step.from_rev, prev=False)
+        return await_change(step, cursor, self._watch, self._perform)
 
     def _check_usable(self) -> None:
+        refuse_eventlet()
         self._notice_fork()
         if self._is_closing:
             raise ValueError(_CLOSED)

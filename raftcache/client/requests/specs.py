@@ -72,6 +72,15 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
         return self.fields.get("read") == "local" or self.op == "watch"
 
 
+class AtLeader(RequestSpec[T], frozen=True, gc=False):
+    """A request of a watch for the node that answers reads, which has their revisions."""
+
+    @property
+    def any_node(self) -> bool:
+        """False, because another node may be behind."""
+        return False
+
+
 PROBE: Final = RequestSpec("ping", {}, Kind.READ, wire.whole_reply, reconnects=False)
 """Measures the round trip. Any node answers it at once, also without a leader."""
 

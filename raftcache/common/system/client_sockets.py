@@ -10,8 +10,10 @@ if sys.platform == "win32":
 else:
     from _socket import socketpair  # gevent replaces that of `socket`
 
-__all__ = ["POLL_READABLE", "descriptor_limit", "socketpair"]
+__all__ = ["DESCRIPTORS_PER_CONNECTION", "POLL_READABLE", "descriptor_limit", "socketpair"]
 
+DESCRIPTORS_PER_CONNECTION: Final = 4 if sys.platform == "linux" else 7
+"""A TCP socket, and for each of three ZeroMQ sockets an eventfd, or else a socket pair."""
 POLL_READABLE: Final[int] = getattr(select, "POLLIN", 0)
 """The event for ``select.poll``. Windows has neither."""
 

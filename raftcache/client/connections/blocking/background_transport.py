@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from raftcache.client.client_key import ClientKey
+from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.requests.routing import Routing
 from raftcache.common.system.client_sockets import socketpair
 
@@ -38,6 +39,11 @@ class BackgroundTransport(BlockingTransport):
     def is_inherited(self) -> bool:
         """Whether the transport's thread and connections belong to a parent process."""
         return self._context.is_inherited
+
+    def put_back(self, connection: Connection) -> None:
+        """Keep an idle connection, and close the connections that are left from a failover."""
+        super().put_back(connection)
+        self.close_unused()
 
     def close(self, *, wait: bool = True) -> None:
         """End the current call, the thread and the connections; again this has no effect."""

@@ -133,6 +133,17 @@ class Driver:
         if not self._is_active and self._closing.acquire(False):
             self.transport.close()
 
+    def close_unused(self) -> bool:
+        """Do :meth:`BlockingTransport.close_unused` in the thread of any worker."""
+        if not self._closing.acquire(False):
+            return False
+        try:
+            return self.transport.close_unused()
+        finally:
+            self._closing.release()
+            if self._is_closed:
+                self.close()
+
     def _try(self, attempt: _Attempt, spec: RequestSpec[Any], deadline_ms: float) -> bool:
         """Send the request if that is possible at once; return whether the call is complete.
 

@@ -1,4 +1,7 @@
-"""The drivers of a blocking client: threads that call it at the same time do not wait for another.
+"""The drivers of a blocking client, so that several threads can call it at the same time.
+
+The pools of a process share a number of drivers that depends on its limit of open files. A thread
+waits only for the drivers of its own client, because another client's cluster may be down.
 
 The main thread has a driver to itself. An exception of a signal handler could strike there at any
 time, and a driver that was taken from a pool would be lost.
@@ -11,22 +14,26 @@ from functools import partial
 from threading import main_thread
 from typing import Any, Final, TypeVar
 
+from raftcache.client.connections.shared import descriptors
 from raftcache.client.connections.shared.session_manager import Cleanup, SessionManager
 from raftcache.client.connections.shared.threads import get_ident, new_poll, uses_gevent
 from raftcache.client.connections.shared.transport import Work, run_blocking
+from raftcache.client.forks import generation
 from raftcache.client.requests import maps
-from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.clock import now_ms, now_s
 from raftcache.client.requests.routing import Routing
 from raftcache.client.requests.specs import RequestSpec
 
 from .direct_calls import Driver
+from .idle_drivers import IdleDrivers
 from .transport import Interrupted
 
 T = TypeVar("T")
 
 DRIVERS_MAX: Final = 64
-"""How many threads can call at the same time before one waits for another. Larger: during an outage
-a busy program opens more connections, each with four file descriptors."""
+"""The size of a pool if the process has enough file descriptors."""
+_SHRINK_S: Final = 2.5
+"""How often a pool looks for unused connections."""
 _CLEANUP_MS: Final = 5_000
 """The timeout of an attempt to delete keys in the background. Smaller: in a busy cluster, none is
 confirmed."""
@@ -34,6 +41,9 @@ _CLEANUPS_MAX: Final = 250
 """How many cleanups are sent in one batch. Each has one or two writes, and other calls need
 sequence numbers meanwhile."""
 _CLEANUP_AGAIN_S: Final = 0.25
+
+_pools: Final[dict[int, set["DriverPool"]]] = {}
+"""The open pools that other threads than the main thread have used. Keyed by fork generation."""
 
 
 class DriverPool:
@@ -45,12 +55,14 @@ class DriverPool:
         self._cleanups: deque[Cleanup] = deque()
         self._callees: set[int] = set()
         """The threads that run a call at present."""
-        self._main = Driver(routing, sessions, self._callees)
-        """For the main thread, and for calls beyond the maximum."""
+        self._main = Driver(routing, sessions, self._callees, self._close_unused)
+        """For the main thread. Its worker closes the unused connections of all drivers."""
         self._cleaner = self._new_driver(self._clean_up)
         """Deletes keys in the background, so that no call waits for that."""
         self._others: list[Driver] = []
-        self._idle: deque[Driver] = deque()
+        self._idle = IdleDrivers()
+        self._pools = _pools.setdefault(generation(), set())
+        self._shrink_at_s = 0.0
         self._is_closing = False
 
     def do(self, work: Work[T], deadline_ms: float) -> T:
@@ -62,24 +74,24 @@ class DriverPool:
             Unreachable: All drivers were busy until the deadline.
             Interrupted: The client was closed.
         """
-        driver, _ = self._driver()
+        driver, _ = self._driver(deadline_ms)
         try:
             return driver.worker.do(partial(driver.run, work), deadline_ms)
         finally:
             if driver is not self._main:
-                self._idle.append(driver)
+                self._idle.put(driver)
 
     def send(self, spec: RequestSpec[Any], deadline_ms: float) -> maps.Result:
         """Send one call and return its successful reply. It raises the same as :meth:`do`."""
-        driver, is_direct = self._driver()
+        driver, is_direct = self._driver(deadline_ms)
         try:
-            reply = driver.send(spec, deadline_ms) if is_direct else None
+            if is_direct and (reply := driver.send(spec, deadline_ms)):
+                return reply
+            work = partial(self._sessions.send, spec=spec, deadline_ms=deadline_ms)
+            return driver.worker.do(partial(driver.run, work), deadline_ms)
         finally:
             if driver is not self._main:
-                self._idle.append(driver)
-        return reply or self.do(
-            partial(self._sessions.send, spec=spec, deadline_ms=deadline_ms), deadline_ms
-        )
+                self._idle.put(driver)
 
     def start_cleanup(self, cleanup: Cleanup) -> None:
         """Delete keys in the background, until that succeeds or their session has ended."""
@@ -100,8 +112,42 @@ class DriverPool:
         self._stop_others()
         self._main.stop(wait=False)
 
+    def shrink(self, is_needless: Callable[[Driver], bool] = lambda _driver: False) -> None:
+        """Stop the idle drivers that are needless, or beyond the share of this pool.
+
+        The first driver stays, so that a waiting thread always gets its turn.
+        """
+        size_max = self._size_max() if self.size > 1 else 1
+        for driver in self._others[1:]:
+            if is_needless(driver) or self.size > size_max:
+                with suppress(ValueError):  # it is busy
+                    self._idle.drivers.remove(driver)
+                    driver.stop(wait=False)
+                    self._others.remove(driver)
+
+    @property
+    def size(self) -> int:
+        """The number of drivers for other threads than the main thread."""
+        return len(self._others)
+
+    def _size_max(self) -> int:
+        """Return an equal share of the process's drivers, or all that the other pools leave."""
+        total = descriptors.drivers_max()
+        sizes = [pool.size for pool in self._pools.copy() if pool is not self]
+        return min(DRIVERS_MAX, max(1, total // (len(sizes) + 1), total - sum(sizes)))
+
+    def _close_unused(self) -> float:
+        if now_s() >= self._shrink_at_s:
+            self._shrink_at_s = now_s() + _SHRINK_S
+            for driver in [self._main, self._cleaner, *self._others[:1]]:
+                driver.close_unused()
+            self.shrink(Driver.close_unused)
+        return _SHRINK_S
+
     def _stop_others(self) -> None:
+        """Stop the drivers. Each waiting thread then gets a driver that refuses its call."""
         self._is_closing = True
+        self._pools.discard(self)
         for driver in [*self._others, self._cleaner]:
             driver.stop(wait=False)
 
@@ -130,7 +176,7 @@ class DriverPool:
                 return _CLEANUP_AGAIN_S
         return None
 
-    def _driver(self) -> tuple[Driver, bool]:
+    def _driver(self, deadline_ms: float) -> tuple[Driver, bool]:
         """Return a driver for the calling thread, and whether it may use the connections itself."""
         ident = get_ident()
         if ident in self._callees:
@@ -138,23 +184,36 @@ class DriverPool:
                 "a destructor that runs in the client's own thread can't use the client"
             )
         if uses_gevent():  # a wait for a socket would block all greenlets
-            return self._take(), False
+            return self._take(deadline_ms), False
         if ident == main_thread().ident:
             return self._main, new_poll is not None
-        driver = self._take()
-        return driver, new_poll is not None and driver is not self._main
+        return self._take(deadline_ms), new_poll is not None
 
-    def _take(self) -> Driver:
-        """Return an idle driver, or a new one."""
+    def _take(self, deadline_ms: float) -> Driver:
+        """Return an idle driver or a new driver, or wait for a busy driver."""
         try:
-            return self._idle.pop()
+            return self._idle.drivers.pop()
         except IndexError:
-            if len(self._others) >= DRIVERS_MAX:
-                return self._main
+            pass
+        return self._grow() or self._idle.wait(deadline_ms)
+
+    def _grow(self) -> Driver | None:
+        """Add a driver and return it, unless the pool is full."""
+        size_max = self._size_max()
+        if self.size >= size_max or (self._others and not descriptors.have_room()):
+            return None
         driver = self._new_driver()
+        if self.size >= size_max:  # other threads were faster
+            return None
         self._others.append(driver)
+        self._pools.add(self)
         if self._is_closing:  # another thread closed the client and may have missed this driver
-            driver.stop()
+            self._stop_others()
+        with suppress(RuntimeError):  # no thread can start now, but the call needs none
+            if driver is self._others[0]:
+                self._main.worker.wake()
+            for pool in self._pools - {self}:
+                pool.shrink()
         return driver
 
     def _new_driver(self, on_idle: Callable[[], float | None] = lambda: None) -> Driver:

@@ -17,7 +17,7 @@ import msgspec
 import zmq
 
 from raftcache.client.connections.shared.connection import Connection
-from raftcache.client.connections.shared.descriptors import reason_of
+from raftcache.client.connections.shared.descriptors import are_plenty, reason_of
 from raftcache.client.connections.shared.threads import sleep
 from raftcache.client.connections.shared.zmq_context import ZmqContext
 from raftcache.client.requests import maps, routing, specs, wire_format
@@ -27,6 +27,8 @@ from raftcache.errors import OutcomeUnknown, RaftCacheError
 
 CHECK_MS = 200
 """How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""
+IDLE_MS = 10_000
+"""A connection that was not used for this long can be closed. Smaller: more handshakes."""
 _STATUS_DOUBLINGS_MAX = 2
 """The wait for a node's cluster id begins at the first timeout of routing, and is doubled whenever
 all nodes were silent. A late reply still counts."""
@@ -65,7 +67,7 @@ class BlockingTransport:
         self._is_wanted = is_wanted
         self.next_id = itertools.count(1).__next__
         self._connections: dict[str, Connection] = {}
-        """The idle connections."""
+        """The idle connections. The most recently used connection is last."""
         self._unanswered: dict[int | str, Connection] = {}
         """The connections of unanswered requests of the current call, by request id. They are
         closed at its end, so that nothing is sent or answered late."""
@@ -107,7 +109,7 @@ class BlockingTransport:
             while reply is None:
                 self.check_cancelled()
                 asked = (connection.endpoint for connection in self._unanswered.values())
-                self.connect_ahead(call.to_connect_ahead(asked))
+                self.connect_ahead(node for node in call.to_connect_ahead(asked) if are_plenty())
                 step = call.next_step(now_ms())
                 self._strays = 0
                 if isinstance(step, routing.Pause):
@@ -140,8 +142,36 @@ class BlockingTransport:
 
     def put_back(self, connection: Connection) -> None:
         """Keep an idle connection for later calls, but at most one per node."""
+        connection.used_ms = now_ms()
         if self._connections.setdefault(connection.endpoint, connection) is not connection:
             connection.close()
+
+    def close_unused(self) -> bool:
+        """Close unused connections except for the latest; return whether that is unused, too.
+
+        Any thread can call this, but not during :meth:`close`.
+        """
+        idle = list(self._connections.copy().values())
+        since_ms = now_ms() - IDLE_MS
+        self._close_idle(old.endpoint for old in idle[:-1] if old.used_ms <= since_ms)
+        return not idle or idle[-1].used_ms <= since_ms
+
+    def _close_idle(self, endpoints: Iterable[str]) -> None:
+        for endpoint in endpoints:
+            if (connection := self.take(endpoint)) is not None:
+                connection.close()
+
+    def _make_room(self, endpoint: str) -> None:
+        """Before connecting to a node, keep only one other connection if descriptors are scarce.
+
+        The oldest unanswered request is kept, so that a slow node can still complete the call.
+        """
+        idle = list(self._connections.copy())
+        if endpoint in idle or len(idle) + len(self._unanswered) <= 1 or are_plenty():
+            return
+        self._close_idle(idle if self._unanswered else idle[:-1])
+        while len(self._unanswered) > 1:
+            self._unanswered.popitem()[1].close()
 
     def close(self) -> None:
         """Close all connections, in the thread that sends calls or after that thread has ended."""
@@ -175,6 +205,7 @@ class BlockingTransport:
         )
         endpoint = step.endpoint
         answer_by_ms = step.answer_by_ms
+        self._make_room(endpoint)
         try:
             connection = self._connection(endpoint)
         except (OSError, zmq.ZMQError) as error:
@@ -317,8 +348,7 @@ class BlockingTransport:
         connection.has_answered = not isinstance(outcome, routing.ConnectionLost)
         if connection.has_answered and not connection.has_ended():
             # After a late reply, a newer connection may be idle that is not even ready.
-            if (newer := self.take(connection.endpoint)) is not None:
-                newer.close()
+            self._close_idle([connection.endpoint])
             self.put_back(connection)
         else:
             connection.close()

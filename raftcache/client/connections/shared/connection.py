@@ -73,6 +73,8 @@ class Connection:
 
     _generation: int | None = None
     """Of the process that has opened the sockets. None: there are none."""
+    used_ms = 0.0
+    """When a blocking transport has last put it among its idle connections."""
     is_named = False
     """Whether the node was told who uses this connection."""
     cluster_id: str | None = None

@@ -1,4 +1,4 @@
-"""Finds out whether the process can open more files, before libzmq tries to open a socket.
+"""Decides how many file descriptors clients may use, and checks that before libzmq opens a socket.
 
 libzmq aborts the process if it can't start its threads, and does not report that it has failed to
 open a TCP socket.
@@ -6,22 +6,55 @@ open a TCP socket.
 
 import errno
 import os
+import sys
 from typing import Final
 
 import zmq
 
-from raftcache.common.system.client_sockets import descriptor_limit
+from raftcache.common.system.client_sockets import DESCRIPTORS_PER_CONNECTION, descriptor_limit
 
 FOR_CONTEXT: Final = 16
 """A context takes five. The others are for threads that open files at the same time."""
-FOR_CONNECTION: Final = 5
-"""A connection takes four, and the lookup of its host one for a moment."""
+FOR_CONNECTION: Final = DESCRIPTORS_PER_CONNECTION + 1
+"""The lookup of the host takes one for a moment."""
 FEW: Final = 32
 """With fewer free descriptors, other threads may take the last descriptor before libzmq opens a TCP
 socket."""
 SHORTAGE: Final = (
     "this process has too many open files: close some, or raise the limit with `ulimit -n`"
 )
+_RESERVED: Final = 128
+"""This part of the limit is not shared out."""
+_SHARE_MIN: Final = 2
+_PER_WATCH: Final = 7
+"""A watch takes six, or nine on macOS. This value allows 32 watches with the usual limit."""
+_USUAL_LIMIT: Final = 1_024
+
+
+def drivers_max() -> int:
+    """Return how many threads can call the blocking clients of the process at the same time."""
+    return _share(DESCRIPTORS_PER_CONNECTION)
+
+
+def watches_max() -> int:
+    """Return how many threads of the process can use a watch to wait for a lock or a job."""
+    return _share(_PER_WATCH) if have_room() else 0
+
+
+def _share(each: int) -> int:
+    """Divide a quarter of the descriptors. During a failover, each user needs twice as many."""
+    limit = descriptor_limit() or sys.maxsize
+    return max(_SHARE_MIN, (limit - _RESERVED) // 4 // each)
+
+
+def have_room() -> bool:
+    """Return whether a thread may open a connection, although it could share a connection."""
+    return are_free(2 * FEW)
+
+
+def are_plenty() -> bool:
+    """Return whether a transport may have more than two connections."""
+    return are_free(min(descriptor_limit() or 0, _USUAL_LIMIT) * 2 // 3)
 
 
 def are_free(count: int) -> bool:

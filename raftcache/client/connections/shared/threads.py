@@ -31,7 +31,7 @@ allocate_lock: Callable[[], Any] = original("_thread", "allocate_lock")
 get_ident: Callable[[], int] = original("_thread", "get_ident")
 sleep: Callable[[float], None] = original("time", "sleep")
 new_poll: Callable[[], Any] | None = original("select", "poll") if hasattr(select, "poll") else None
-"""None if ``select.poll`` is missing, as under eventlet."""
+"""None if ``select.poll`` is missing, as on Windows."""
 
 
 _WAKE_S = 0.1
@@ -83,6 +83,7 @@ def start(
     An exception is logged. Then the function is called again until it returns, unless ``once``.
     Under gevent this returns None, because thread objects are greenlets there.
     """
+    refuse_eventlet()
     function = partial(_run_guarded, function, name, once=once)
     if uses_gevent():
         original("_thread", "start_new_thread")(function, ())
@@ -114,6 +115,20 @@ def uses_gevent() -> bool:
     """Return whether gevent has replaced threads with greenlets."""
     monkey = sys.modules.get("gevent.monkey")
     return monkey is not None and bool(monkey.is_module_patched("threading"))
+
+
+def refuse_eventlet() -> None:
+    """Raise RuntimeError if eventlet has replaced threads with greenlets.
+
+    Real threads are no remedy there: unlike gevent's events and locks, eventlet's do not work
+    across threads, and it also replaces the locks of other modules, such as ``logging``.
+    """
+    patcher = sys.modules.get("eventlet.patcher")
+    if patcher is not None and patcher.is_monkey_patched("thread"):
+        raise RuntimeError(
+            "the Raft Cache client does not work with eventlet's green threads, so nothing was"
+            " sent: use gevent or real threads, or a Redis client with the Redis gateway"
+        )
 
 
 class _GreenSignal:

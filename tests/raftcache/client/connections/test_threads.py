@@ -96,7 +96,7 @@ def test_a_write_waits_if_an_old_one_blocks_the_numbers(store):
 
 
 def test_more_threads_than_connections_share_one(store, monkeypatch):
-    monkeypatch.setattr(driver_pool, "DRIVERS_MAX", 1)
+    monkeypatch.setattr(driver_pool, "DRIVERS_MAX", 2)
     stall = Stall(store)
     with serving(store) as nodes:
         client = Client([nodes[0].endpoint], timeout=60)
