@@ -36,7 +36,7 @@ class ReadinessTracker:
         if is_over:
             self._reached = self._goal if self._is_in_time else 0
         if is_over or self._goal == 0:
-            self._goal = self._leader_commit
+            self._goal = self._leader_commit if self._is_commit_current else 0
             self._ticks = 0
 
     @property
@@ -62,10 +62,14 @@ class ReadinessTracker:
         return self._ticks < self._node.raft.state.options.election_ticks_min
 
     def _has_applied(self, index: Index) -> bool:
-        """Return whether ``index`` is applied and the leader's commit index is known to be current.
+        """Return whether ``index`` is applied and the leader's commit index is current."""
+        return self._node.store.last_applied >= index > 0 and self._is_commit_current
 
-        That is the case once the leader has committed an entry of its own term (§5.4.2).
+    @property
+    def _is_commit_current(self) -> bool:
+        """Whether the leader is known to have committed an entry of its own term (§5.4.2).
+
+        Until then, the commit index of a restarted leader is that of its snapshot.
         """
         state = self._node.raft.state
-        applied = self._node.store.last_applied
-        return applied >= index > 0 and state.log.term_at(state.commit_index) == state.current_term
+        return state.log.term_at(state.commit_index) == state.current_term

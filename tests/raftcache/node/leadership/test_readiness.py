@@ -1,12 +1,13 @@
 """Readiness of nodes, and detection of lag."""
 
+import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.membership.changes import members_fields
 from raftcache.protocol.peer import PeerFrame
 from raftcache.raft.messages import AppendEntries
-from tests.support.simulated_nodes import elected, lose
+from tests.support.simulated_nodes import elected, fill, lose, pause_disk, resume_disk
 
 
 def has_caught_up(cluster: SimulatedCluster, name: str) -> bool:
@@ -111,3 +112,31 @@ def test_a_leader_is_ready_while_it_applies_entries_in_time() -> None:
     state.apply_paused = False
     assert cluster.ask(leader, "set", key=b"a", value=b"2")["ok"]
     cluster.run_until(lambda: has_caught_up(cluster, leader))
+
+
+@pytest.mark.slow
+def test_restarted_nodes_are_not_ready_before_they_have_replayed_their_log() -> None:
+    cluster, leader, _ = elected()
+    fill(cluster, leader, 1)
+    for name in cluster.names:
+        cluster.run_until(lambda name=name: has_caught_up(cluster, name))
+        assert cluster.ask(name, "snapshot", admin=True)["ok"]
+    fill(cluster, leader, 80, size=1)
+    last = cluster.process(leader).server.store.last_applied
+    for name in cluster.names:
+        cluster.kill(name)
+    cluster.profile = msgspec.structs.replace(cluster.profile, turn_us=(5_000, 5_000))
+    servers = [cluster.start(name).server for name in cluster.names]
+    cluster.run_until(lambda: any(server.raft.is_leader for server in servers))
+    for name in cluster.names:  # The leader's commit index stays at its snapshot.
+        pause_disk(cluster, name)
+    cluster.run_ms(50)
+    for name in cluster.names:
+        resume_disk(cluster, name)
+
+    def are_all_ready() -> bool:
+        ready = [server for server in servers if server.readiness.has_caught_up]
+        assert all(server.store.last_applied >= last for server in ready)
+        return ready == servers
+
+    cluster.run_until(are_all_ready)
