@@ -17,6 +17,7 @@ from typing import Any, Generic, TypeVar
 
 from raftcache.client.connections.shared.guard import RESTART_S, Guard
 from raftcache.client.connections.shared.threads import (
+    Signal,
     allocate_lock,
     get_ident,
     runs_signal_handlers,
@@ -36,14 +37,17 @@ class _Job(Generic[T]):
 
     __slots__ = ("_claim", "done", "error", "is_abandoned", "is_last", "result", "work")
 
-    def __init__(self, work: Callable[[], T], *, is_last: bool = False) -> None:
+    def __init__(
+        self, work: Callable[[], T], *, is_last: bool = False, is_awaited: bool = True
+    ) -> None:
         self.work = work
         self.is_last = is_last
         self.is_abandoned = False
         """Whether the caller no longer waits for the job."""
         self.result: T | None = None
         self.error: BaseException | None = None
-        self.done = signal()
+        # In a real thread, gevent's event would open an event loop that never runs or closes.
+        self.done = signal() if is_awaited else Signal()
         self._claim = allocate_lock()
 
     def claim(self) -> bool:
@@ -172,7 +176,7 @@ class Worker:
 
     def wake(self, work: Callable[[], None] = lambda: None) -> None:
         """Let the worker run ``work`` and ``on_idle`` soon, and start its thread if necessary."""
-        self._submit(_Job(work))
+        self._submit(_Job(work, is_awaited=False))
 
     def stop(self, last: Callable[[], object], *, wait: bool = True) -> None:
         """End the current job, refuse all others, run ``last`` and stop; again this has no effect.
@@ -183,7 +187,7 @@ class Worker:
         if self._ident is None and not self._has_callers and self._jobs.empty():
             last()
             return
-        job = _Job(last, is_last=True)
+        job = _Job(last, is_last=True, is_awaited=wait)
         self._submit(job)
         if wait and get_ident() not in (self._ident, self._caller_ident):
             job.done.wait()
