@@ -237,8 +237,8 @@ def test_all_semaphore_waiters_acquire_with_any_codec(kind, node, other):
 def test_waiting_caller_keeps_one_watch_and_closes_it(other, monkeypatch):
     monkeypatch.setattr(caching, "CHECK_S", 0.01)
     client, watches, steps = other, [], []
-    watch, wait = client.watch, client._await_change
-    client.watch = lambda *args, **kwargs: watches.append(watch(*args, **kwargs)) or watches[-1]
+    watch, wait = client._watch, client._await_change
+    client._watch = lambda *args, **kwargs: watches.append(watch(*args, **kwargs)) or watches[-1]
     client._await_change = lambda step: steps.append(step) or wait(step)
 
     @cached(client, **CACHING)
