@@ -36,6 +36,9 @@ GATEWAY_TRANSACTION_BYTES: Final = 512 * MIB
 """The plans and results of a transaction with the most commands."""
 GATEWAY_LUA_BYTES: Final = (40 * 40 + 2 * 384) * MIB
 """The Lua processes of all roles, of which two run a script that carries or returns 64 MiB."""
+USUAL_PROCESS_BYTES: Final = 64 * MIB
+USUAL_GATEWAY_BYTES: Final = 96 * MIB
+"""The measured peaks of a node without its data, and of a gateway, with a few busy clients."""
 
 
 def gateway_memory_bytes(connections: int) -> int:
@@ -95,6 +98,15 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
         usage = usage_table_bytes(self.eviction, self.cache_bytes)
         fixed = PROCESS_BYTES + TRANSACTIONS_BYTES
         return fixed + data + usage + history + queues + files + clients * CLIENT_BYTES
+
+    def usual_memory_bytes(self, *, has_disk: bool = True) -> int:
+        """Return the peak while writes replace a full cache, and a node fails and returns.
+
+        This is no bound. It follows the measurements in docs/internals/operations.md.
+        """
+        data = self.snapshot_bytes * 7 // 4 + self.snapshot_wal_bytes
+        usage = usage_table_bytes(self.eviction, self.cache_bytes)
+        return USUAL_PROCESS_BYTES + data + usage + (0 if has_disk else self.disk_bytes)
 
     @property
     def _history_bytes(self) -> int:

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests.support.effort import TRIES_NEW_EXAMPLES, scaled
+from tests.support.host_memory import LARGE_HOST
 
 pytest_plugins = [
     "tests.support.durations",
@@ -43,6 +44,8 @@ for number, handler in (
 # `bin/cluster run -- bin/test` names its cluster for all commands; tests have their own.
 os.environ.pop("RAFTCACHE_FILE", None)
 os.environ.pop("RAFTCACHE_ENDPOINTS", None)
+# On a small host, commands would lower the sizes and print warnings.
+os.environ.update(LARGE_HOST)
 # Importing readline exports a width, to which commands would wrap their output.
 os.environ.pop("COLUMNS", None)
 os.unsetenv("COLUMNS")

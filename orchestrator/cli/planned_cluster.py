@@ -16,7 +16,7 @@ from ..errors import NoCluster
 from ..hosting.config import FILE_NAME
 from ..hosting.config.changes import changed_settings, edits_of, lines_of
 from ..hosting.config.cluster_file import parse_spec
-from ..hosting.config.example import example
+from ..hosting.config.memory_fit import first_file
 from ..hosting.config.spec import Spec
 from ..hosting.config.validation import read_file
 from .command import CommandCall
@@ -112,7 +112,8 @@ def find_planned_cluster(call: CommandCall) -> PlannedCluster:
         return PlannedCluster(spec, origin, is_remote=True, gateways=_gateways(statuses))
     paths = call.paths_if_any
     if paths is None or paths.file is None:
-        spec = parse_spec(example().encode()).spec
+        text, _ = first_file()
+        spec = parse_spec(text.encode()).spec
         return PlannedCluster(spec, f"the settings that `{PROGRAM_NAME} init` writes")
     file = read_file(paths.file)
     spec = parse_spec(file, paths.file.name).spec

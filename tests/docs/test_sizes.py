@@ -4,6 +4,7 @@ import re
 
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.example import example
+from orchestrator.hosting.config.memory_fit import cluster_need, node_need
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import SETTINGS
 from orchestrator.hosting.render.sizes import disk_bytes, gateway_memory_mib, memory_bytes
@@ -29,6 +30,8 @@ def test_memory_and_disk_space_of_a_node() -> None:
     for spec in (Spec(), SHIPPED):
         assert f"{disk_bytes(spec) // MIB:,} MiB" in page
         assert f"{memory_bytes(spec, clients=0) // MIB:,} MiB" in page
+        assert f"{node_need(spec) // MIB:,} MiB" in page
+    assert f"add {(cluster_need(SHIPPED) - 3 * node_need(SHIPPED)) // MIB} MiB" in page
 
 
 def test_memory_of_a_gateway() -> None:

@@ -1,6 +1,7 @@
 """`init`, `check` and `schema`: write a cluster.yaml, and check it, a scenario or a history."""
 
 import json
+from collections.abc import Callable
 from pathlib import Path
 from typing import Literal
 
@@ -14,7 +15,7 @@ from ...files import replace_file
 from ...hosting.config import FILE_NAME
 from ...hosting.config.characters import encoding_of
 from ...hosting.config.cluster_file import read_spec
-from ...hosting.config.example import example
+from ...hosting.config.memory_fit import first_file, warn_of_memory
 from ...hosting.config.schema import schema
 from ...hosting.config.validation import parse_file, read_file
 from ...hosting.config.yaml_tree import Mapping
@@ -104,6 +105,8 @@ def run_check(call: CommandCall) -> int:
     for warning in reading.warnings:
         call.console.note(f"warning: {warning}")
     spec = reading.spec
+    if not spec.hosts:  # Otherwise the nodes are meant for other hosts.
+        warn_of_memory(spec, call.console.note)
     ports = "free ports" if spec.base_port is None else f"clients from port {spec.base_port + 1}"
     what = f"cluster {spec.cluster}, {counted(spec.nodes, 'node')} on {spec.host}, {ports}"
     call.console.say(f"{path.name} is valid: {what}")
@@ -185,19 +188,22 @@ def run_init(call: CommandCall) -> None:
     Examples:
         bin/cluster init && bin/cluster up
     """
-    path = write_cluster_file(Path.cwd(), force=call.options.force)
+    path = write_cluster_file(Path.cwd(), call.console.note, force=call.options.force)
+    warn_of_memory(read_spec(path).spec, call.console.note)
     call.console.say(f"wrote {path}")
     call.console.document(file=str(path))
 
 
-def write_cluster_file(folder: Path, *, force: bool = False, plaintext: bool = False) -> Path:
-    """Write the file and return its path.
+def write_cluster_file(
+    folder: Path, notify: Callable[[str], None], *, force: bool = False, plaintext: bool = False
+) -> Path:
+    """Write the file with sizes that fit the memory, and return its path.
 
     Raises:
         BadConfiguration: the file exists, or the folder is not writable.
     """
     path = folder / FILE_NAME
-    text = example(plaintext=plaintext)
+    text, note = first_file(plaintext=plaintext)
     try:
         if not force and (path.exists() or path.is_symlink()):
             raise BadConfiguration(f"{path} exists", hint="--force replaces it")
@@ -205,4 +211,6 @@ def write_cluster_file(folder: Path, *, force: bool = False, plaintext: bool = F
     except OSError as error:
         error.filename = path
         raise file_error(error) from error
+    if note:
+        notify(note)
     return path

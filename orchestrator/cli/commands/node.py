@@ -5,6 +5,7 @@ from typing import Any
 
 from raftcache.common.process.environment import read_variable
 
+from ...hosting.config.memory_fit import node_need, warn_of_memory
 from ...hosting.standalone.launch import become_node
 from ...hosting.standalone.options import flags, read_options, variable_of
 from ..command import CommandCall, argument, command
@@ -36,4 +37,6 @@ def run_node(call: CommandCall) -> int:
     given = {flag: getattr(call.options, flag.replace("-", "_")) for flag in flags()}
     file = call.options.config or read_variable(variable_of("config"))
     note = call.console.note
-    become_node(read_options(given, os.environ, file, note), note)
+    options = read_options(given, os.environ, file, note)
+    warn_of_memory(options.spec, note, node_need)
+    become_node(options, note)

@@ -1,11 +1,13 @@
 """The cluster.yaml that `init` writes. It fits on one screen."""
 
+import re
 from typing import Final
 
 from raftcache.common.text.program import PROGRAM_NAME
 
 from .spec import PASSWORD_VARIABLE
 
+_COMMENT_COLUMN: Final = 32
 _TEXT: Final = f"""\
 # `{PROGRAM_NAME} up` starts it. More settings: docs/reference/configuration.md
 cluster: demo
@@ -40,6 +42,14 @@ _IN_PLAINTEXT: Final = f"""\
   plaintext: true               # no TLS; clients need {PASSWORD_VARIABLE}"""
 
 
-def example(*, plaintext: bool = False) -> str:
+def example(*, plaintext: bool = False, sizes: dict[str, str] | None = None) -> str:
     """Return the text of the file. docs/reference/configuration.md explains its sizes."""
-    return _TEXT.format(addresses=_IN_PLAINTEXT if plaintext else _ON_LOOPBACK)
+    text = _TEXT.format(addresses=_IN_PLAINTEXT if plaintext else _ON_LOOPBACK)
+    for name, size in (sizes or {}).items():
+        section, _, key = name.partition(".")
+        setting = f"  {key}: {size}".ljust(_COMMENT_COLUMN)
+        text, found = re.subn(rf"(?m)^  {key}: \S+ +", setting, text)
+        if not found:
+            heading = f"\n{section}:\n"
+            text = text.replace(heading, f"{heading}{setting}# lowered to save memory\n")
+    return text

@@ -21,12 +21,15 @@ DIVERGED_DATA: Final = f"{UNUSABLE_DATA}: ALARM"
 _NO_STATE: Final = re.compile(r"holds no state of a node: (\S+) is missing")
 CRASH_LOOP_MS: Final = 60_000
 """A process keeps crashing if it has crashed twice in a row within this time."""
+OUT_OF_MEMORY: Final = "was killed by the kernel for lack of memory"
 
 _STAMP: Final = r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})"
 _ALARM: Final = re.compile(rf"{_STAMP} \w+ alarm (started|ended) on (\S+): (.+)")
 _SPAWNED: Final = re.compile(rf"{_STAMP} \w+ spawned: '(\S+)'")
 _ENDED: Final = re.compile(rf"{_STAMP} \w+ (exited|stopped): (\S+) \(([^;()]+)")
 _GAVE_UP: Final = re.compile(rf"{_STAMP} \w+ gave up: (\S+)")
+_MEMORY_KILL: Final = re.compile(rf"{_STAMP} \w+ (\S+) {OUT_OF_MEMORY}")
+_NEW_RUN: Final = re.compile(rf"{_STAMP} \w+ supervisord started")
 _ORDERLY_ENDS: Final = frozenset({"exit status 0", "terminated by SIGTERM"})
 _REFUSED_START: Final = "exit status 78"
 
@@ -127,12 +130,24 @@ def keeps_crashing(supervisor_log: Path, name: str) -> bool:
     )
 
 
+def last_memory_kills(supervisor_log: Path) -> list[Incident]:
+    """Return the last kill for lack of memory of each program, since supervisord has started."""
+    kills: dict[str, Incident] = {}
+    for line in LogTail(supervisor_log, READ_BYTES_MAX).new_lines():
+        if _NEW_RUN.match(line):
+            kills.clear()
+        elif found := _MEMORY_KILL.match(line):
+            kills[found[2]] = Incident(found[1], found[2], "down", OUT_OF_MEMORY)
+    return sorted(kills.values())
+
+
 class CrashParser:
     """Finds crashes, kills and restarts in supervisord's log. Pass it the lines in order."""
 
     def __init__(self) -> None:
         self._running: set[str] = set()
         self._down: set[str] = set()
+        self._out_of_memory: set[str] = set()
 
     def parse(self, line: str) -> Incident | None:
         """Return the incident in the next line, if there is one."""
@@ -142,6 +157,8 @@ class CrashParser:
             return self._on_end(*found.groups())
         if found := _GAVE_UP.match(line):
             return Incident(found[1], found[2], "down", "stays down, because it fails at its start")
+        if found := _MEMORY_KILL.match(line):  # The line about the end follows.
+            self._out_of_memory.add(found[2])
         return None
 
     def _on_start(self, stamp: str, name: str) -> Incident | None:
@@ -160,5 +177,8 @@ class CrashParser:
         self._down.add(name)
         if verb == "stopped":
             return Incident(stamp, name, "down", "was killed by a command")
+        if name in self._out_of_memory:
+            self._out_of_memory.remove(name)
+            return Incident(stamp, name, "down", OUT_OF_MEMORY)
         failure = "has refused to start" if cause == _REFUSED_START else "has crashed"
         return Incident(stamp, name, "down", f"{failure} ({cause.strip()})")

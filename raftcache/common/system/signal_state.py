@@ -40,7 +40,7 @@ def waiting_command(program: list[str]) -> list[str]:
 def is_pending(waiting: "subprocess.Popen[bytes]", number: int) -> bool:
     """Return whether a :func:`waiting_command` has a signal pending; True if that is unknown."""
     if sys.platform == "linux":
-        return _is_among(waiting.pid, "ShdPnd", number)
+        return has_pending(waiting.pid, number)
     assert waiting.stdin is not None, "its input is an unbuffered pipe"
     assert waiting.stdout is not None, "and so is its output"
     try:
@@ -49,6 +49,14 @@ def is_pending(waiting: "subprocess.Popen[bytes]", number: int) -> bool:
         return True
     has_answered, _, _ = select.select([waiting.stdout], [], [], _ANSWER_SECONDS)
     return not has_answered or waiting.stdout.read(1) != b"\0"
+
+
+def has_pending(pid: int, number: int) -> bool:
+    """Return whether a process has a signal pending; True if that is unknown, as on macOS.
+
+    SIGKILL stays pending until the parent has waited for the process.
+    """
+    return _is_among(pid, "ShdPnd", number)
 
 
 def ignores(pid: int, number: int) -> bool:
