@@ -3,7 +3,6 @@
 import ast
 import inspect
 import re
-import sys
 import textwrap
 from collections.abc import Iterator
 from functools import cache
@@ -12,7 +11,6 @@ from typing import Any, NamedTuple, get_overloads
 
 from raftcache import client
 from raftcache.client import recipes
-from raftcache.client.public_modules import DEFINING_MODULES
 from raftcache.client.requests import records, value_codecs
 
 MODULES = (client, recipes)
@@ -218,9 +216,6 @@ def _is_written(function: Any) -> bool:
 
 @cache
 def _parsed(value: Any) -> Any:
-    if value in DEFINING_MODULES:  # `inspect` would search the public module
-        body = _parsed(sys.modules[DEFINING_MODULES[value]]).body
-        return ast.Module([node for node in body if vars(node).get("name") == value.__name__], [])
     return ast.parse(textwrap.dedent(inspect.getsource(value)))
 
 

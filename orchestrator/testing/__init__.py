@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from raftcache.client.fixture_client import fixture
-from raftcache.client.public_modules import set_public_module
 from raftcache.common.system.cluster_support import CAN_RUN_CLUSTER
 
 try:
@@ -48,7 +47,6 @@ else:
     Pool = RaftCluster = RecordingClient = Shape = Unsupported
 
 __all__ = ["RaftCluster", "RecordingClient"]
-set_public_module(__name__, RaftCluster, RecordingClient)
 
 _NAMES = ("orchestrator.testing", "raftcache_orchestrator.testing")
 """The names of this module in a clone and as installed. A test suite in a clone may load both."""

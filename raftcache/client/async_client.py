@@ -1,7 +1,8 @@
 """The asyncio client. It sends concurrent calls in batches and numbers writes in a session."""
 
 import asyncio
-from collections.abc import Awaitable
+import weakref
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from types import TracebackType
@@ -21,7 +22,6 @@ from .connections.shared.session_manager import Cleanup
 from .fixture_client import local_client
 from .locks.locks import AsyncLock, OnRisk
 from .namespaces import NamespaceBase
-from .public_modules import set_public_module
 from .queues.queues import AsyncJob, AsyncWorkQueue
 from .requests import maps, wire_format
 from .requests.clock import now_ms
@@ -44,7 +44,15 @@ T = TypeVar("T")
 _POLL_S = 0.002
 CANCELLED_WORKERS_S = 1.0
 """How long ``close`` waits for cancelled tasks to requeue their jobs."""
+CACHED_READS_MAX = 1_000
+CACHED_WRITES_MAX = 64
+"""How many requests cached functions have in flight. The timeout of a further request begins when
+it is sent, or the requests of a large ``gather`` would all expire in the queue."""
 _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
+
+
+class _Slots(dict[bool, asyncio.Semaphore]):
+    """The semaphores of cached functions, by whether they are for writes."""
 
 
 class AsyncClient(AsyncCommands[V], ClientBase[V]):
@@ -147,7 +155,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         Raises:
             NoLocalCluster: No cluster was found, or it is not running. The message says what to do.
         """
-        return local_client(AsyncClient, folder, options)
+        return local_client(cls, folder, options)
 
     @overload
     def namespace(self, prefix: Text, codec: None = None) -> "AsyncNamespace[V]": ...
@@ -282,7 +290,13 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         tasks += [*self._direct.continue_all(), *self._sessions.stop()]
         try:
             await self._run(self._finish_writes(in_outage=True))
-            await self._sessions.close(self._transport)
+        finally:
+            await self._end_session(tasks)
+
+    async def _end_session(self, tasks: list[asyncio.Future[Any]]) -> None:
+        """Release locks and jobs, even if the caller is cancelled, and close the connections."""
+        try:
+            await _finish(asyncio.create_task(self._sessions.close(self._transport)))
         finally:
             self._transport.close()
             await asyncio.gather(*tasks, return_exceptions=True)
@@ -383,8 +397,24 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
             self._queues = {}
             self._sessions.resume(self._transport)
         self._direct = AsyncDirectCalls(loop, self._transport, self._sessions)
+        self._slots: Callable[[], _Slots | None] = lambda: None
         self._loop = loop
         return loop
+
+    def _cached_slots(self) -> _Slots:
+        """Return the semaphores of the running loop.
+
+        They last only while calls use them, because an exception from a signal handler can prevent
+        a release.
+        """
+        self._check_usable()
+        self._own_loop()
+        if (slots := self._slots()) is None:
+            slots = _Slots()
+            slots[False] = asyncio.Semaphore(CACHED_READS_MAX)
+            slots[True] = asyncio.Semaphore(CACHED_WRITES_MAX)
+            self._slots = weakref.ref(slots)
+        return slots
 
     def _transport_of_loop(self) -> AsyncTransport:
         self._own_loop()
@@ -413,4 +443,14 @@ class AsyncNamespace(NamespaceBase[V], AsyncClient[V]):
         return self
 
 
-set_public_module("raftcache.client", AsyncClient, AsyncNamespace, AsyncWatch)
+async def _finish(task: asyncio.Task[None]) -> None:
+    """Wait for a task, and delay a cancellation until then. anyio cancels every ``await`` anew."""
+    cancellation = None
+    while not task.done():
+        try:
+            await asyncio.wait([task])
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if cancellation is not None:
+        raise cancellation
+    task.result()

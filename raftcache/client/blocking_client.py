@@ -143,7 +143,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         Raises:
             NoLocalCluster: No cluster was found, or it is not running. The message says what to do.
         """
-        return local_client(Client, folder, options)
+        return local_client(cls, folder, options)
 
     def __contains__(self, key: Text) -> bool:
         """Return whether a key exists."""

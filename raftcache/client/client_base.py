@@ -163,11 +163,11 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
 
     @property
     def _round_trip(self) -> RoundTrip:
-        return self._routing.nodes.round_trip
+        return self._root._routing.nodes.round_trip
 
     @property
     def _session(self) -> Session | None:
-        return self._sessions.current
+        return self._root._sessions.current
 
     @property
     def state(self) -> State | None:
@@ -232,6 +232,10 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
 
     def _start_cleanup(self, cleanup: Cleanup) -> None:
         raise NotImplementedError
+
+    def _cached_slots(self) -> Any:
+        """Return the semaphores for the requests of cached functions. Threads need none."""
+        return None
 
     def _seconds(self, timeout: Seconds | None) -> float:
         return self._timeout if timeout is None else parse_timeout(timeout)

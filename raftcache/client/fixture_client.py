@@ -14,6 +14,7 @@ from raftcache.common.process.environment import read_variable
 
 from .client_base import ClientBase, Folder
 from .discovery import ENDPOINTS_VARIABLE, NoLocalCluster, local_arguments
+from .namespaces import NamespaceBase
 from .weak_set import SharedWeakSet
 
 C = TypeVar("C", bound=ClientBase[Any])
@@ -48,8 +49,8 @@ class _FixtureClient(_Base):  # type: ignore[misc]
     """A client of the current test's cluster. It starts anew when the cluster has changed."""
 
     def __init__(self, options: dict[str, Any]) -> None:
-        self._options = options
-        self._lock = threading.RLock()
+        self._local_options = options
+        self._follow_lock = threading.RLock()
         self._number = fixture.number
         self._was_closed = False
         self._is_async = hasattr(self, "__aenter__")
@@ -77,25 +78,28 @@ class _FixtureClient(_Base):  # type: ignore[misc]
         super()._check_usable()
 
     def _after_fork(self) -> None:
-        self._lock = threading.RLock()
+        self._follow_lock = threading.RLock()
         super()._after_fork()
 
     def _disconnect(self) -> None:
         """Close the client unless it belongs to an event loop. The next call connects it again."""
         self._notice_fork()
-        with self._lock:
+        with self._follow_lock:
             if self._number and self._is_connected and not self._was_closed:
                 self._is_connected = False
                 if not self._is_async:
                     super().close()
-                for watch in list(self._watches):
-                    with contextlib.suppress(RuntimeError):  # its event loop is closed
-                        watch.close()
+                self._close_watches()
+
+    def _close_watches(self) -> None:
+        for watch in list(self._watches):
+            with contextlib.suppress(RuntimeError):  # its event loop is closed
+                watch.close()
 
     def _follow(self) -> None:
         """Connect to the cluster of the current test."""
         self._notice_fork()
-        with self._lock:
+        with self._follow_lock:
             if self._was_closed or not self._is_outdated():
                 return
             if self._number and not fixture.number and not read_variable(ENDPOINTS_VARIABLE):
@@ -104,9 +108,10 @@ class _FixtureClient(_Base):  # type: ignore[misc]
                     " add the fixture `raft_cluster` to the current test. The cluster of the folder"
                     " is not used instead"
                 )
-            arguments = local_arguments(None, self._options)
+            arguments = local_arguments(None, self._local_options)
             listeners = self._listeners
             if self._is_async:
+                self._close_watches()
                 self._transport.close()
                 with contextlib.suppress(RuntimeError):  # its event loop is closed
                     self._sessions.stop()
@@ -127,9 +132,13 @@ fixture: Final = Fixture()
 def local_client(kind: type[C], folder: Folder, options: dict[str, Any]) -> C:
     """Return a client of the local cluster, or in a test without ``folder`` of its cluster.
 
+    If ``kind`` is the class of a namespace or of a test's client, its client class is used.
+
     Raises:
         NoLocalCluster: No cluster runs, and no fixture is expected to start one.
     """
+    bases: tuple[Any, ...] = kind.__mro__
+    kind = next(it for it in bases if not issubclass(it, NamespaceBase | _FixtureClient))
     if folder is not None or not (fixture.is_loaded or _is_conftest_imported()):
         return kind(**local_arguments(folder, options))
     attributes = {"__module__": kind.__module__}

@@ -3,21 +3,23 @@
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Literal, TypeAlias, TypeVar
 
 from raftcache.client import Client, NoLocalCluster
-from raftcache.client.recipes.outages import outage_of
-from raftcache.errors import NO_ANSWER, NoSpace
+from raftcache.client.recipes.outages import Attempt, BypassLog, outage_of
+from raftcache.errors import NO_ANSWER, DefiniteError, NoSpace
 
 from . import bulk
 
 T = TypeVar("T")
+Access: TypeAlias = Literal["read", "write", "write once"]
 
 TIMEOUT_S: Final = 5.0
 OUTDATED_BYTES_MAX: Final = 32 * 1024 * 1024
 """How much memory the keys may take that are deleted after an outage."""
 OUTDATED_PAGE: Final = 1_000
 KEY_OVERHEAD_BYTES: Final = 100
+_IGNORED: Final = (*NO_ANSWER, NoLocalCluster, NoSpace)
 
 log: Final = logging.getLogger("raftcache.integrations")
 
@@ -36,7 +38,7 @@ class Connection:
         self._ignores_outages = ignore_exc
         self._clients: list[Client[bytes]] = []
         """Several threads may create one at the same time. All use the first."""
-        self._is_failing = False
+        self._log = BypassLog(log)
         self._outdated: dict[tuple[bytes, bool], None] = {}
         """Each key or prefix to delete, and whether it is a prefix."""
         self._outdated_bytes = 0
@@ -58,6 +60,8 @@ class Connection:
         miss: T,
         keys: Iterable[bytes] = (),
         prefix: bytes | None = None,
+        *,
+        access: Access = "write",
     ) -> T:
         """Call ``work`` with the client, and return its result, or ``miss`` during an outage.
 
@@ -66,26 +70,37 @@ class Connection:
             miss: The result during an outage, if outages are ignored.
             keys: The keys whose values ``work`` replaces or deletes.
             prefix: The prefix of the keys that ``work`` deletes.
+            access: What ``work`` does. "write once" is not retried if it may have taken effect.
         """
         if not self._ignores_outages:
             return work(self.client)
         try:
-            client = self.client
-            if not outage_of(client).is_known:
-                self._delete_outdated(client)
-                result = work(client)
-                self._note_success()
-                return result
-        except NO_ANSWER as error:
-            outage_of(self.client).begin(self._timeout)
-            self._note_failure(error)
-        except (NoLocalCluster, NoSpace) as error:
-            self._note_failure(error)
+            attempt = Attempt(outage_of(self.client), self._timeout)
+            while not attempt.outage.is_known:
+                try:
+                    return self._try(attempt, work, access)
+                except NO_ANSWER as error:
+                    is_repeatable = access != "write once" or isinstance(error, DefiniteError)
+                    if not (attempt.on_failure(error) and is_repeatable):
+                        raise
+        except _IGNORED as error:
+            self._log.note_failure(error)
         for key in keys:
             self._delete_later(key, is_prefix=False)
         if prefix is not None:
             self._delete_later(prefix, is_prefix=True)
         return miss
+
+    def _try(self, attempt: Attempt, work: Callable[[Client[bytes]], T], access: Access) -> T:
+        client = self.client
+        try:
+            attempt.begin_request(is_write=access != "read" or bool(self._outdated))
+            self._delete_outdated(client)
+            result = work(client)
+        finally:
+            attempt.end_request()
+        self._log.note_success()
+        return result
 
     def flush(self, timeout: float | None) -> None:
         """Wait until each earlier queued write is done or has failed, by default without a limit.
@@ -104,16 +119,6 @@ class Connection:
         for client in self._clients[:1]:
             if not (self._ignores_outages and outage_of(client).is_known):
                 client._run(client._finish_writes(in_outage=False))  # noqa: SLF001
-
-    def _note_failure(self, error: Exception) -> None:
-        if not self._is_failing:
-            self._is_failing = True
-            log.warning("all calls are cache misses until the cluster works again: %s", error)
-
-    def _note_success(self) -> None:
-        if self._is_failing:
-            self._is_failing = False
-            log.info("the cluster works again")
 
     def _delete_later(self, name: bytes, *, is_prefix: bool) -> None:
         is_full = self._outdated_bytes >= OUTDATED_BYTES_MAX

@@ -108,12 +108,15 @@ class ObjectCache:
 
     def get(self, key: str) -> Any:
         """Return an object, or :data:`MISSING`."""
-        return self._loads(key, self._run(lambda client: client.get(self._name(key)), None))
+        data = self._run(lambda client: client.get(self._name(key)), None, access="read")
+        return self._loads(key, data)
 
     def get_many(self, keys: Iterable[str]) -> dict[str, Any]:
         """Return the objects that exist."""
         names = {key: self._name(key) for key in keys}
-        stored: dict[bytes, bytes] = self._run(lambda client: client.get_many(names.values()), {})
+        stored: dict[bytes, bytes] = self._run(
+            lambda client: client.get_many(names.values()), {}, access="read"
+        )
         found = {key: self._loads(key, stored.get(name)) for key, name in names.items()}
         return {key: value for key, value in found.items() if value is not MISSING}
 
@@ -147,8 +150,10 @@ class ObjectCache:
         """Store an object unless the key exists; return whether the object was stored."""
         name = self._name(key)
         if ttl == 0:
-            return self._run(lambda client: client.get(name) is None, False)
-        return self._run(lambda client: self._replace(client, name, value, ttl, 0), False)
+            return self._run(lambda client: client.get(name) is None, False, access="read")
+        return self._run(
+            lambda client: self._replace(client, name, value, ttl, 0), False, access="write once"
+        )
 
     def _replace(
         self, client: Client[bytes], name: bytes, value: Any, ttl: float | None, mod_rev: int
@@ -185,7 +190,7 @@ class ObjectCache:
                     return by
             return total
 
-        return self._run(increment, None)
+        return self._run(increment, None, access="write once")
 
     def _incr(self, client: Client[bytes], key: str, by: Any) -> Any:
         name = self._name(key)
@@ -205,7 +210,9 @@ class ObjectCache:
 
     def has(self, key: str) -> bool:
         """Return whether there is an object."""
-        return self._run(lambda client: client.get(self._name(key)) is not None, False)
+        return self._run(
+            lambda client: client.get(self._name(key)) is not None, False, access="read"
+        )
 
     def delete(self, key: str) -> bool:
         """Delete an object; return whether the key existed."""

@@ -17,7 +17,6 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from raftcache.client.block_end import Block, after_aexit, at_end, entered, noticed_end
 from raftcache.client.client_base import ClientBase, check_client
 from raftcache.client.commands import AsyncCommands, Commands
-from raftcache.client.public_modules import set_public_module
 from raftcache.client.requests.durations import parse_acquire_timeout, parse_lock_timeout
 from raftcache.client.requests.sessions import SessionListener, State
 from raftcache.client.requests.steps import Steps
@@ -25,7 +24,7 @@ from raftcache.client.requests.value_codecs import Seconds, Text
 from raftcache.client.resources import NotCopyable
 from raftcache.errors import RequestError, Timeout
 
-from .lease_queue import LAST_REPLY_S, Contenders, Held, LeaseLost, Limits, Queue
+from .lease_queue import LAST_REPLY_S, Contenders, Held, Limits, Queue
 
 C = TypeVar("C", bound=Commands[Any] | AsyncCommands[Any])
 T = TypeVar("T")
@@ -514,7 +513,3 @@ def _current_task() -> object:
     import asyncio  # noqa: PLC0415 - slow to import, and blocking clients do not need it
 
     return asyncio.current_task()
-
-
-set_public_module("raftcache.client.recipes", Lock, Semaphore, Election, Held, Contenders)
-set_public_module("raftcache.client.recipes", AsyncLock, AsyncSemaphore, AsyncElection, LeaseLost)

@@ -6,16 +6,12 @@ from collections.abc import Iterable
 from functools import cached_property, lru_cache
 from typing import Any, Final
 
-from raftcache.client.public_modules import DEFINING_MODULES
-
 _TEXT_MODULES: Final = frozenset({"pathlib", "pathlib._local", "ipaddress", "pydantic.networks"})
 
 
 def module_of(named: Any) -> str:
     """Return the module of a class or function, by the name that it has in the main process."""
     module: str = named.__module__
-    if isinstance(named, type):
-        module = DEFINING_MODULES.get(named, module)
     return "__main__" if module == "__mp_main__" else module
 
 

@@ -1,28 +1,76 @@
-"""Detects when the cluster does not answer, so that ``@cached`` waits for it only once.
+"""Detects when the cluster does not answer, so that cached calls wait for it only once.
 
-After a request that failed or took too long, calls run without the cache. Meanwhile a thread with
-its own connection asks the cluster until it answers again.
+A timeout alone proves nothing: the event loop may have been blocked, the process suspended, or the
+request queued behind other requests. So while a request is late, a thread with its own connection
+probes the cluster. At the timeout, the caller knows at once whether to retry or to begin an outage.
+
+During an outage, calls run without the cache, and the thread probes until the cluster answers.
 """
 
+import logging
+import math
 import weakref
-from collections.abc import Callable, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from threading import TIMEOUT_MAX
+from typing import TYPE_CHECKING, Any, Final
 
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking.background_transport import BackgroundTransport
 from raftcache.client.connections.blocking.transport import Interrupted
+from raftcache.client.connections.shared.connection import Connection
+from raftcache.client.connections.shared.session_manager import NO_CHANGE
 from raftcache.client.forks import RenewedAfterFork, process_lock
 from raftcache.client.requests import routing
-from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.clock import left, now_ms, now_s
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.client.requests.steps import NeedSession, Steps, Within
-from raftcache.errors import RequestError
+from raftcache.client.requests.steps import REQUESTS, Await, NeedSession, Steps, Within
+from raftcache.client.requests.wire_format import record_of
+from raftcache.errors import NO_ANSWER, InternalError, Overloaded, RequestError, Unreachable
+
+if TYPE_CHECKING:
+    from asyncio import Semaphore
 
 ANSWER_MS: Final = 1_000
 """The shortest timeout of a probe."""
 RETRY_S: Final = 0.1
 """The pause after a failed probe."""
+LATE_SHARE: Final = 0.2
+"""The share of its patience after which a request is late. Smaller: more probes."""
+SILENT_SHARE: Final = 0.4
+"""The share of the patience for which a probe must have waited in vain. Larger: a busy program,
+whose probe runs only a part of the time, needs a retry to notice an outage."""
+RETRY_FACTORS: Final = (1, 2, 4, 8, 16)
+"""The timeouts of the retries, as multiples of the patience. They grow, because one iteration of a
+busy event loop can take longer than the patience."""
+STEP_SHARE: Final = 0.15
+"""The most that one wait of a probe counts, because the process may have been suspended in it."""
+_WAIT_MS_MAX: Final = 20
+_LEFT_BEHIND_S: Final = 600
+"""A request that is so late was left behind by an exception from a signal handler."""
+_READ_PROBE: Final = REQUESTS.get(b"\0", record_of)
+
+
+class BypassLog:
+    """Logs when calls begin to run without the cache, and when they use it again."""
+
+    def __init__(self, log: logging.Logger) -> None:
+        self._log = log
+        self._is_failing = False
+
+    def note_failure(self, error: Exception) -> None:
+        """Record that a call runs without the cache."""
+        if not self._is_failing:
+            self._is_failing = True
+            self._log.warning("all calls are cache misses until the cluster works again: %s", error)
+
+    def note_success(self) -> None:
+        """Record that a call has used the cache."""
+        if self._is_failing:
+            self._is_failing = False
+            self._log.info("the cluster works again")
 
 
 class Outage(BackgroundTransport, RenewedAfterFork):
@@ -30,14 +78,21 @@ class Outage(BackgroundTransport, RenewedAfterFork):
 
     def __init__(self, endpoints: Sequence[str], key: ClientKey | None = None) -> None:
         RenewedAfterFork.__init__(self)
-        self.answers = 0
-        """How many requests of all attempts were answered."""
-        self._patience_ms = 0.0
+        self.log = BypassLog(logging.getLogger("raftcache.client"))
+        self.answered_s = dict.fromkeys([False, True], -math.inf)
+        """When a cached function last got an answer, by whether its request was a write."""
+        self._patience_ms = self._step_s = self._counted_s = 0.0
         self._connect(endpoints, key)
 
     def _connect(self, endpoints: Sequence[str], key: ClientKey | None) -> None:
         BackgroundTransport.__init__(self, "raftcache-outage", endpoints, key)
         self._is_known = False
+        self.waiting: dict[Attempt, float] = {}
+        """The attempts that wait for an answer, and the time from which each is late."""
+        self.silent_s = 0.0
+        """How long the probe has waited for an answer, without the time when it could not run."""
+        self._check_s = math.inf
+        """When the thread next looks for late requests."""
 
     def _after_fork(self) -> None:
         if not self.is_closed:
@@ -61,6 +116,14 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         if not self.is_closed:
             self.worker.wake()
 
+    def expect_answer(self, attempt: "Attempt") -> None:
+        """Probe the cluster whenever this attempt is late, until it leaves :attr:`waiting`."""
+        self.waiting[attempt] = late_s = now_s() + attempt.patience * LATE_SHARE
+        if late_s < self._check_s or attempt.retries:  # a signal may have prevented the last wakeup
+            self._check_s = min(late_s, self._check_s)
+            with suppress(RuntimeError):  # Python starts no thread at exit
+                self.worker.wake()
+
     def close(self, *, wait: bool = True) -> None:
         """Stop the thread."""
         self._notice_fork()
@@ -68,59 +131,144 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         self.is_known = False
 
     def _on_idle(self) -> float | None:
-        """Ask the cluster whether it answers; return the seconds until the next attempt."""
-        if not self.is_known:
-            return None
-        deadline_ms = now_ms() + max(ANSWER_MS, self._patience_ms)
+        """Probe the cluster if necessary; return the seconds until the next check."""
+        if self.is_known:
+            if not self._probe(_READ_PROBE, self._patience_ms):
+                return RETRY_S
+            self.is_known = False
+        if self._check_s <= now_s() or self._check_s == math.inf:
+            self._check_s = math.inf  # first, so that each new request is seen or wakes the thread
+            self._check_s = min(self._probe_if_late(), self._check_s)
+        return None if self._check_s == math.inf else min(left(self._check_s), TIMEOUT_MAX / 2)
+
+    def _probe_if_late(self) -> float:
+        """Probe the cluster if a request is late; return the time of the next check."""
+        waiting = self.waiting.copy()
+        now = now_s()
+        late = [attempt for attempt, late_s in waiting.items() if late_s <= now]
+        if not late:
+            self.silent_s = 0
+            return min(waiting.values(), default=math.inf)
+        if now - waiting[late[0]] > _LEFT_BEHIND_S:
+            self.waiting.pop(late[0], None)
+        patience = min(attempt.patience for attempt in waiting)
+        # A cluster whose disks hang may still answer reads.
+        is_write = any(attempt.is_write for attempt in late)
+        self._probe(NO_CHANGE if is_write else _READ_PROBE, patience * 1_000)
+        return now + patience * LATE_SHARE
+
+    def _probe(self, spec: RequestSpec[Any], patience_ms: float) -> bool:
+        """Return whether the cluster answers a request without an effect."""
+        deadline_ms = now_ms() + max(ANSWER_MS, patience_ms)
         call = routing.RoutedCall(self.routing, routing.Kind.READ, deadline_ms)
+        self._step_s = patience_ms * STEP_SHARE / 1_000
+        self._counted_s = now_s()
         try:
-            self.send(call, "get", {"key": b"\0"})
-        except (RequestError, Interrupted):
-            return RETRY_S
-        self.is_known = False
-        return None
+            self.send(call, spec.op, spec.fields)
+        except (RequestError, Interrupted) as error:
+            if isinstance(error, (*NO_ANSWER, Interrupted)):
+                return False
+        self.silent_s = 0
+        return True
+
+    def _wait(self, left_ms: float, *events: Any, **named: Any) -> bool:
+        has_event = super()._wait(min(left_ms, _WAIT_MS_MAX), *events, **named)
+        if not has_event:
+            self._count_silence()
+        return has_event
+
+    def _settle_not_sent(self, call: routing.RoutedCall, connection: Connection) -> None:
+        if connection.has_ended():
+            self._count_silence()
+        super()._settle_not_sent(call, connection)
+
+    def _count_silence(self) -> None:
+        before_s, self._counted_s = self._counted_s, now_s()
+        self.silent_s += min(self._counted_s - before_s, self._step_s)
 
 
 class Attempt:
-    """The requests of one call. Each may take ``patience`` seconds."""
+    """The requests of one call, which waits ``patience`` seconds for a silent cluster."""
 
-    def __init__(self, outage: Outage, patience: float) -> None:
-        self._outage = outage
-        self._patience = patience
-        self.begin_again()
+    def __init__(
+        self, outage: Outage, patience: float, slots: "Mapping[bool, Semaphore] | None" = None
+    ) -> None:
+        self._slots = slots
+        self.outage = outage
+        self.patience = self._timeout = patience
+        self.retries = 0
+        self.is_write = False
+        """Whether the latest request is a write."""
 
-    def begin_again(self) -> None:
-        """Forget the answers to other calls so far, after a wait for something else."""
-        self._answers = self._outage.answers
+    def begin_request(self, *, is_write: bool) -> None:
+        """Record that the call waits for the cluster, until :meth:`end_request`."""
+        self.is_write = is_write
+        self.outage.expect_answer(self)
 
-    @property
-    def others_were_answered(self) -> bool:
-        """Whether the cluster has answered other calls meanwhile.
+    def end_request(self) -> None:
+        """Record that the call no longer waits."""
+        self.outage.waiting.pop(self, None)
 
-        Then a timeout is no outage: the process is busy, for example with opening connections.
+    def is_cluster_silent(self, *, is_write: bool = False) -> bool:
+        """Return whether the cluster answers neither the probe nor other calls.
+
+        With ``is_write``, answers to reads do not count.
         """
-        return self._outage.answers > self._answers
+        since_answer_s = now_s() - max(self.outage.answered_s[it] for it in (is_write, True))
+        return (
+            self.outage.silent_s >= self.patience * SILENT_SHARE
+            and since_answer_s >= self.patience * (1 - LATE_SHARE)
+        )
+
+    def on_failure(self, error: RequestError) -> bool:
+        """Begin an outage if the cluster is silent; return whether the call should be retried."""
+        if self.is_cluster_silent():
+            self.outage.begin(self.patience)
+            return False
+        if (
+            self.is_cluster_silent(is_write=self.is_write)
+            or isinstance(error, Overloaded | InternalError)
+            or self.retries == len(RETRY_FACTORS)
+        ):
+            return False
+        self._timeout = self.patience * RETRY_FACTORS[self.retries]
+        self.retries += 1
+        return True
 
     def send(self, spec: RequestSpec[Any]) -> Steps[Any]:
         """Send a request and return its result."""
-        result = yield Within(spec, self._patience)
-        self._count_answer()
-        return result
+        return self.run(partial(_send, spec), is_write=spec.kind is not routing.Kind.READ)
 
-    def run(self, steps: Callable[[float], Steps[Any]]) -> Steps[Any]:
+    def run(self, steps: Callable[[float], Steps[Any]], *, is_write: bool = False) -> Steps[Any]:
         """Perform steps that get the seconds of one request, and return their result."""
-        result = yield from steps(self._patience)
-        self._count_answer()
+        slots = None if self._slots is None else self._slots[is_write]
+        is_queued = slots is not None and slots.locked()
+        if slots is not None:
+            yield Await(slots.acquire())
+        try:
+            self.begin_request(is_write=is_write)
+            if is_queued and (self.outage.is_known or self.is_cluster_silent(is_write=is_write)):
+                raise Unreachable("the cluster has not answered earlier calls")
+            result = yield from steps(self._timeout)
+        finally:
+            self.end_request()
+            if slots is not None:
+                slots.release()
+        self.outage.answered_s[is_write] = now_s()
         return result
-
-    def _count_answer(self) -> None:
-        self._outage.answers += 1
-        self._answers += 1
 
     def session(self) -> Steps[Session]:
-        """Return the session of the client."""
-        session: Session = yield NeedSession(self._patience)
+        """Return the session of the client, which is no answer if it is open already."""
+        try:
+            self.begin_request(is_write=True)
+            session: Session = yield NeedSession(self._timeout)
+        finally:
+            self.end_request()
         return session
+
+
+def _send(spec: RequestSpec[Any], seconds: float) -> Steps[Any]:
+    return (yield Within(spec, seconds))
 
 
 _by_client: Final[weakref.WeakKeyDictionary[Any, Outage]] = weakref.WeakKeyDictionary()

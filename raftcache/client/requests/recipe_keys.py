@@ -1,10 +1,15 @@
-"""Recognises the keys that recipes store. Their values are not for the codec of a client."""
+"""Recognises the keys of recipes and gateways, whose values are not for the codec of a client."""
 
 import re
 from typing import Any, Final
 
 from raftcache.common.formats.job_keys import COUNTER, prefix_of_queue
-from raftcache.operations import PINNED_SUFFIX
+from raftcache.common.formats.redis_databases import (
+    CHANNELS_PREFIX,
+    RECEIPTS_PREFIX,
+    RESERVES_PREFIX,
+)
+from raftcache.operations import HELD_PREFIX, PINNED_SUFFIX
 
 from .value_codecs import Codec
 
@@ -16,6 +21,8 @@ _PATTERN: Final = re.compile(
     rb"|cached/[^/]+/[0-9a-f]{16}/"
 )
 """The pattern may follow the prefix of any namespace."""
+_REDIS_STATE: Final = (CHANNELS_PREFIX, HELD_PREFIX, RECEIPTS_PREFIX, RESERVES_PREFIX)
+"""The prefixes of what the Redis interface stores outside its databases."""
 JOB_COUNTER: Final = COUNTER
 
 
@@ -25,15 +32,21 @@ def queue_of(key: bytes) -> bytes:
 
 
 def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: bytes = b"") -> bool:
-    """Return whether a value belongs to a recipe, and the codec cannot decode it.
+    """Return whether a value belongs to a recipe or a gateway, and the codec cannot decode it.
 
     A reader whose ``prefix`` names the kind of recipe, such as ``lock/``, wants those values.
     """
-    match = _PATTERN.search(key)
-    if stored is None or match is None or key.index(b"/", match.start()) < len(prefix):
+    if stored is None or not _is_internal(key, prefix):
         return False
     try:
         codec.decode(stored)
     except Exception:  # noqa: BLE001 - a codec may raise anything for other bytes
         return True
     return False
+
+
+def _is_internal(key: bytes, prefix: bytes) -> bool:
+    if key.startswith(_REDIS_STATE):
+        return not prefix.startswith(_REDIS_STATE)
+    match = _PATTERN.search(key)
+    return match is not None and key.index(b"/", match.start()) >= len(prefix)

@@ -12,11 +12,11 @@ from typing import get_type_hints
 
 import pytest
 
+import raftcache
 from raftcache import client, errors
 from raftcache.client import recipes
 from raftcache.client.recipes.call_names import value_form
 from tests.released.pickles import public_objects
-from tests.released.python_names import MODULES
 from tests.support.paths import ROOT
 from tests.support.programs import program
 
@@ -68,18 +68,21 @@ def test_every_error_that_the_client_defines_is_a_raft_cache_error():
     assert [kind for kind in defined if not issubclass(kind, errors.RaftCacheError)] == []
 
 
-def test_every_public_class_shows_a_public_module_that_exports_it():
+def test_every_public_class_has_its_source_and_its_annotations():
     for kind in filter(inspect.isclass, public_objects().values()):
-        assert kind.__module__ in MODULES, kind
-        assert getattr(sys.modules[kind.__module__], kind.__name__) is kind
-        get_type_hints(kind)  # It looks quoted annotations up in that module.
+        assert f"class {kind.__name__}" in inspect.getsource(kind)
+        get_type_hints(kind)
 
 
-def test_a_lock_shows_its_public_module_before_that_module_is_imported():
-    lock = "raftcache.Client('127.0.0.1:1').lock('nightly')"
-    check(
-        sys.executable, "-c", f"import raftcache; assert {lock}.__module__ == {recipes.__name__!r}"
-    )
+def test_the_top_package_exports_every_public_error():
+    for name, kind in PUBLIC.items():
+        if inspect.isclass(kind) and issubclass(kind, Exception):
+            assert getattr(raftcache, name) is kind
+
+
+def test_importing_an_error_does_not_import_the_client():
+    code = "import sys; from raftcache import Timeout; assert 'raftcache.client' not in sys.modules"
+    check(sys.executable, "-c", code)
 
 
 def test_cached_calls_keep_the_keys_that_released_clients_invalidate():

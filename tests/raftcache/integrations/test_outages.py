@@ -4,7 +4,16 @@ import logging
 
 import pytest
 
-from raftcache.client import Forbidden, NoLocalCluster, NoSpace, RequestError, Timeout, TooLarge
+from raftcache.client import (
+    Forbidden,
+    NoLocalCluster,
+    NoSpace,
+    Overloaded,
+    RequestError,
+    Timeout,
+    TooLarge,
+    Unreachable,
+)
 from raftcache.client.fixture_client import fixture
 from raftcache.client.recipes import outages
 from raftcache.client.recipes.outages import outage_of
@@ -56,13 +65,16 @@ def the_client():
 
 
 def begin_outage(cache, cluster):
-    cluster.is_silent, the_client()._timeout = True, 0.01
-    assert cache.get("any") is None
-    the_client()._timeout = 60
+    [shared] = connection._shared.values()
+    cluster.is_silent = True
+    shared._timeout = the_client()._timeout = 0.02
+    wait_until(lambda: cache.get("any") is None and outage_of(the_client()).is_known)
+    shared._timeout = the_client()._timeout = 60
 
 
 def end_outage(cluster):
     cluster.is_silent = False
+    outage_of(the_client()).routing.on_contact(cluster.endpoint, None)  # ends its backoff
     wait_until(lambda: not outage_of(the_client()).is_known)
 
 
@@ -172,7 +184,7 @@ def test_deletions_continue_where_another_outage_has_stopped_them(cache, cluster
     def fail_once(client, names):
         sizes.append(len(names))
         if len(sizes) == 2:
-            raise Timeout("no answer")
+            raise Overloaded("no answer")
         delete(client, names)
 
     monkeypatch.setattr(bulk, "delete", fail_once)
@@ -222,3 +234,23 @@ def test_a_local_cluster_that_is_not_running_is_an_outage(make, monkeypatch, tmp
     assert make("", ignore_exc=True).get("a") is None
     with pytest.raises(NoLocalCluster):
         make("").get("a")
+
+
+@pytest.mark.parametrize("error", [Timeout, Unreachable])
+def test_a_busy_program_retries_what_is_safe_to_retry(cache, monkeypatch, error):
+    cache.set("a", 1)
+    perform, errors = the_client()._perform, []
+
+    def fail_once(*arguments):
+        if errors:
+            raise errors.pop()("the program was busy")
+        return perform(*arguments)
+
+    monkeypatch.setattr(the_client(), "_perform", fail_once)
+    errors.append(error)
+    cache.set("a", 2)
+    errors.append(error)
+    assert cache.get("a") == 2
+    errors.append(error)
+    assert cache.add("b", 1) is (error is Unreachable)
+    assert not outage_of(the_client()).is_known

@@ -1,5 +1,6 @@
 """The steps of ``@cached`` in any order, against a fake store."""
 
+import math
 import random
 from typing import Any
 
@@ -7,7 +8,7 @@ import pytest
 
 from raftcache.client import Client
 from raftcache.client.recipes import outages
-from raftcache.client.recipes.caching import ATTEMPTS, Caching, Found, cached
+from raftcache.client.recipes.caching import Caching, Found, cached
 from raftcache.client.recipes.claims import OpenClaims
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
@@ -18,6 +19,8 @@ from tests.support.memory_store import MemoryStore, refusing
 
 from .actor import Actor
 
+ATTEMPTS = 1 + len(outages.RETRY_FACTORS)
+
 
 class NoCluster:
     """A client that only records what it should delete in the background."""
@@ -27,16 +30,23 @@ class NoCluster:
     def __init__(self) -> None:
         self.cleared: list[bytes] = []
 
+    def _cached_slots(self) -> None:
+        return None
+
     def _delete_later(self, _session: Session, spec: RequestSpec[Any]) -> None:
         *_, delete = spec.fields["ops"]
         self.cleared.append(delete["if_value"])
 
 
-class KnownOutage:
+class KnownOutage(outages.Outage):
     """An outage that never ends, because it does not probe the cluster."""
 
-    is_known = is_closed = False
-    answers = 0
+    def __init__(self) -> None:
+        super().__init__(["tcp://127.0.0.1:1"])
+        self.silent_s = math.inf
+
+    def expect_answer(self, _attempt: outages.Attempt) -> None:
+        pass
 
     def begin(self, _patience: float = 0) -> None:
         self.is_known = True
@@ -206,7 +216,9 @@ def test_a_waiter_keeps_waiting_while_other_calls_are_answered(store):
 def test_a_call_whose_own_read_was_answered_still_notices_an_outage(store):
     cache = caching()
     actor = Actor(store, lambda: cache.look_up(b"k", []))
-    actor.fails = lambda request: Unreachable("as scripted") if request["op"] == "set" else None
+    actor.step()
+    cache._outage.answered_s[False] -= cache._patience
+    actor.fails = lambda _request: Unreachable("as scripted")
 
     assert actor.run() == Found(None)
     assert cache._outage.is_known

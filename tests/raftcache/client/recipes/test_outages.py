@@ -1,16 +1,19 @@
 """Cached functions keep working while the cluster does not answer, and use it again later."""
 
+import asyncio
+import logging
 import threading
 
 import pytest
 
-from raftcache.client.recipes import caching, outages
+from raftcache.client import Timeout, async_client
+from raftcache.client.recipes import async_cached, caching, outages
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, Request, found
 from tests.support.memory_node import serving
 from tests.support.memory_store import MemoryStore
 from tests.support.node_scripts import always
-from tests.support.waiting import wait_until
+from tests.support.waiting import BOUND_S, wait_until
 
 PATIENCE_S = 0.1
 
@@ -146,3 +149,72 @@ def test_the_cluster_is_not_asked_without_a_pause(dead_endpoint):
         assert not known.is_known
     finally:
         known.close()
+
+
+def test_a_timeout_is_no_outage_unless_the_probe_is_unanswered(client, monkeypatch, caplog):
+    calls = []
+    function = client.cached(lambda: calls.append(1), patience=BOUND_S)
+    function()
+    perform = client.inner._perform
+
+    def time_out_once(*_arguments):
+        monkeypatch.setattr(client.inner, "_perform", perform)
+        raise Timeout("the program was busy")
+
+    monkeypatch.setattr(client.inner, "_perform", time_out_once)
+    function()
+
+    assert (calls, caplog.text) == ([1], "")
+
+
+def test_the_start_and_the_end_of_an_outage_are_logged_once(client, store, caplog):
+    caplog.set_level(logging.INFO, "raftcache.client")
+    function = client.cached(lambda: 1, patience=PATIENCE_S)
+    store.trouble = silent
+    assert [function(), function()] == [1, 1]
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
+
+    store.trouble = lambda _node, _request: False
+
+    client.until(lambda: function() and "the cluster works again" in caplog.text)
+
+
+def test_a_late_write_is_probed_with_a_write(client, store):
+    store.trouble = lambda _node, request: request["op"] == "batch"
+    attempt = outages.Attempt(outages.outage_of(client.inner), PATIENCE_S)
+
+    attempt.begin_request(is_write=True)
+
+    wait_until(lambda: any(request["op"] == "batch" for request in list(store.requests)))
+    wait_until(lambda: attempt.is_cluster_silent(is_write=True))
+    assert not attempt.on_failure(Timeout("no answer"))
+
+
+def test_a_suspension_is_not_enough_silence_for_an_outage(client):
+    outage = outages.outage_of(client.inner)
+    assert outage._probe(outages._READ_PROBE, BOUND_S * 1_000)
+
+    outage._counted_s -= 3_600
+    outage._count_silence()
+
+    assert not outages.Attempt(outage, BOUND_S).is_cluster_silent()
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_the_calls_of_a_large_gather_take_turns(store, monkeypatch, is_down):
+    monkeypatch.setattr(async_client, "CACHED_READS_MAX", 1)
+    monkeypatch.setattr(async_client, "CACHED_WRITES_MAX", 1)
+    store.trouble = lambda _node, _request: is_down
+
+    async def same(x: int) -> int:
+        return x
+
+    async def gather(endpoint):
+        async with async_client.AsyncClient(endpoint) as cache:
+            function = async_cached(cache, ttl=600, patience=PATIENCE_S if is_down else BOUND_S)
+            return await asyncio.gather(*map(function(same), range(30)))
+
+    with serving(store) as nodes:
+        assert asyncio.run(gather(nodes[0].endpoint)) == list(range(30))
+    assert asked(store) < 30 if is_down else asked(store) >= 90
+    assert len(list(store.values)) == (0 if is_down else 30)
