@@ -39,6 +39,8 @@ GATEWAY_LUA_BYTES: Final = (40 * 40 + 2 * 384) * MIB
 USUAL_PROCESS_BYTES: Final = 64 * MIB
 USUAL_GATEWAY_BYTES: Final = 96 * MIB
 """The measured peaks of a node without its data, and of a gateway, with a few busy clients."""
+USUAL_FRAGMENTS_BYTES: Final = 96 * MIB
+"""The allowance for memory that stays allocated when large values replace small values."""
 
 
 def gateway_memory_bytes(connections: int) -> int:
@@ -105,6 +107,7 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
         This is no bound. It follows the measurements in docs/internals/operations.md.
         """
         data = self.snapshot_bytes * 7 // 4 + self.snapshot_wal_bytes
+        data += min(self.cache_bytes, USUAL_FRAGMENTS_BYTES)
         usage = usage_table_bytes(self.eviction, self.cache_bytes)
         return USUAL_PROCESS_BYTES + data + usage + (0 if has_disk else self.disk_bytes)
 
