@@ -84,6 +84,8 @@ class NodeContext(BaseNode):
     storage: Storage
     budget: Budget
     """Limits the time in which a turn applies entries and answers reads."""
+    wall_clock: Callable[[], float] | None
+    """Returns the seconds since 1970, for the ages of snapshots and jobs; None in a simulation."""
     faults: LinkFaults | None
     """Faults injected into the links to the peers; None: ``chaos.enabled`` is not set."""
     metrics: InitVar[NodeMetrics]

@@ -4,7 +4,6 @@ Each request does a bounded amount of work, and tells where the next one continu
 returned but the errors of jobs, and nothing counts as a use of a key.
 """
 
-import time
 from bisect import bisect_right
 from collections import Counter
 from heapq import nlargest
@@ -114,7 +113,8 @@ def _backlog(node: NodeContext, name: bytes, time_ms: int) -> dict[str, Any]:
     connected = node.waiting_workers.connected(node.now_ms)
     idle = report.idle(LONGEST_COLLECTIONS, name)
     drained = report.drained(connected, LONGEST_COLLECTIONS, name) if connected else []
-    queues = QueueReport(node.store.keyspace, report, connected, round(time.time() * 1_000))
+    wall_ms = round(node.wall_clock() * 1_000) if node.wall_clock else time_ms
+    queues = QueueReport(node.store.keyspace, report, connected, wall_ms)
     return {
         "items": report.longest(LONGEST_COLLECTIONS, name),
         "idle": idle,

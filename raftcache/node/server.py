@@ -87,6 +87,7 @@ class ServerSetup(NamedTuple):
     """Returns monotonic seconds, for metrics and the budget of a turn."""
     cpu_clock: Callable[[], float] | None = None
     """Returns the processor seconds of the loop, which decide when a snapshot is due."""
+    wall_clock: Callable[[], float] | None = None
     sync_times: Histogram | None = None
     """How long the syncs of the log take."""
     client_role: ClientRole | None = "write"
@@ -160,6 +161,7 @@ class Server(NodeContext):
             store=store,
             storage=storage,
             budget=Budget(setup.clock, setup.cpu_clock),
+            wall_clock=setup.wall_clock,
             faults=setup.faults,
             metrics=NodeMetrics(setup.clock, setup.sync_times),
             on_refused=self._decoder.forget,

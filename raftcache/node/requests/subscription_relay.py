@@ -5,10 +5,9 @@ Updates are not written to the log. A gateway may have missed updates if it is n
 changed. In both cases a new *epoch* begins, and every gateway resends all its subscriptions.
 """
 
-import secrets
 from collections import deque
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import count, islice
 from typing import Final, NamedTuple
 
 from raftcache.limits import GATEWAYS_MAX
@@ -61,8 +60,10 @@ class _Gateway:
 class SubscriptionRelay:
     """Answers ``redis_subscriptions`` at the leader."""
 
-    def __init__(self, node: NodeContext) -> None:
+    def __init__(self, node: NodeContext, process_id: int) -> None:
         self._node = node
+        self._process_id = process_id
+        self._epoch_numbers = count()
         self._gateways: dict[str, _Gateway] = {}
         self._epoch = ""
         self._last_number = 0
@@ -151,7 +152,9 @@ class SubscriptionRelay:
         if all(now_ms - other.polled_ms >= SETTLE_MS for other in self._gateways.values()):
             self._complete_ms = now_ms + SETTLE_MS
         self._gateways[newcomer] = _Gateway(now_ms)
-        self._epoch = secrets.token_hex(8)
+        # A term has one leader (§5.2). The process tells the terms of a restored cluster apart.
+        term = self._node.raft.current_term
+        self._epoch = f"{self._process_id:x}-{term:x}-{next(self._epoch_numbers):x}"
 
     def _add_update(self, name: str, waiting: _Waiting) -> None:
         sender = self._gateways[name]

@@ -58,5 +58,3 @@ class SnapshotSetup(msgspec.Struct, frozen=True):
     """Whether to keep the replay short, however much that writes (``when_due``)."""
     release_memory: Callable[[], None] | None = None
     """Returns freed memory to the system, where the jobs run; None: that is not necessary."""
-    wall_clock: Callable[[], float] | None = None
-    """Returns the seconds since 1970; None: snapshots do not record when they were taken."""

@@ -1,7 +1,5 @@
 """The keys of job libraries are combined into queues, and only counted figures are shown."""
 
-import time
-
 import pytest
 
 from raftcache.node import inspection
@@ -14,6 +12,7 @@ from .job_cluster import Jobs, about
 
 DATABASE = b"redis/15/"
 HOUR_MS = 3_600_000
+WALL_MS = 1_800_000_000_000
 DIGEST = b"0123456789abcdef" * 2
 BULLMQ_FIELD = b"opts.maxLenEvents"
 
@@ -142,8 +141,10 @@ def test_programs_still_find_a_row_for_each_key(jobs):
 
 
 def test_a_timed_job_waits_only_while_it_is_due_and_not_running(jobs):
+    for process in jobs.cluster.running:
+        process.server.wall_clock = lambda: WALL_MS / 1_000
     for member, hours in ((b"a", -2), (b"b", -1), (b"c", 1)):
-        jobs.write(a_zset(b"arq:queue", member, time.time() * 1_000 + hours * HOUR_MS))
+        jobs.write(a_zset(b"arq:queue", member, WALL_MS + hours * HOUR_MS))
     jobs.cluster.run_ms(4_000)
     assert figures(jobs) == {b"arq:queue": ("2", 1, 0, None)}
     assert jobs.queues().rows[0].unserved_ms == about(4_000)
