@@ -47,7 +47,6 @@ class CommandContext:
         """Whether the request has several commands, which are sent singly after a refusal."""
         self.is_shared = False
         """Whether :meth:`shared` has made this context. Its commands wait for memory singly."""
-        """Whether the context is a request's. Its commands then retry in their own contexts."""
 
     @classmethod
     def shared(cls, contexts: Sequence["CommandContext"]) -> "CommandContext":
