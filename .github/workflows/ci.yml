@@ -26,11 +26,13 @@ jobs:
       - run: git config --global --add safe.directory "$PWD"
       - run: bash .ci/run
 
-  macos-failover:
+  macos:
     runs-on: macos-latest
-    timeout-minutes: 15
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
@@ -42,6 +44,7 @@ jobs:
           bin/cluster start
           bin/cluster down
           bin/cluster demo
+      - run: bin/test
 
   windows-client:
     runs-on: windows-latest
