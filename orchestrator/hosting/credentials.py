@@ -77,6 +77,7 @@ class CredentialFolder:
                 f"{PROGRAM_NAME} credentials add {shell_word(path)} NAME   adds a credential",
             )
         make_folder(path)
+        _hide_from_git(path)
         cluster, admin = new_pair(), new_pair()
         pairs = {name: new_pair() for name in nodes}
         for name, pair in pairs.items():
@@ -256,6 +257,18 @@ def new_pair() -> KeyPair:
     """Return a new key pair."""
     public, secret = zmq.curve_keypair()
     return KeyPair(public.decode(), secret.decode())
+
+
+def _hide_from_git(folder: Path) -> None:
+    """Make Git ignore an empty folder, or only the credentials in a folder with other files."""
+    ignore = folder / ".gitignore"
+    if not any(folder.iterdir()):
+        replace_file(ignore, b"*\n", private=True)
+        return
+    rules = ignore.read_bytes() if ignore.exists() else b""
+    added = f"\n/{TRUSTED_FILE}\n/{node_file('*')}\n/{client_file('*')}\n".encode()
+    if added not in rules:
+        replace_file(ignore, rules + added)
 
 
 def _check_name(name: str) -> None:

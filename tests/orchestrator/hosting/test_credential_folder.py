@@ -2,6 +2,7 @@
 
 import os
 import re
+import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -26,7 +27,7 @@ def secrets(path: Path) -> set[str]:
 
 
 def test_each_file_has_only_its_own_secrets(folder: CredentialFolder) -> None:
-    files = {path.name: secrets(path) for path in folder.path.iterdir()}
+    files = {path.name: secrets(path) for path in folder.path.glob("*.json")}
 
     assert set(files) == {"trusted.json", "client-admin.json", "node-n1.json", "node-n2.json"}
     assert {name: len(found) for name, found in files.items()} == {
@@ -38,6 +39,31 @@ def test_each_file_has_only_its_own_secrets(folder: CredentialFolder) -> None:
     assert len(files["node-n1.json"] & files["node-n2.json"]) == 1, "the key pair of the cluster"
     assert {path.stat().st_mode & 0o777 for path in folder.path.iterdir()} == {0o600}
     assert folder.path.stat().st_mode & 0o777 == 0o700
+
+
+def untracked_files(repository):
+    subprocess.run(["git", "init", "--quiet"], cwd=repository, check=True)
+    command = ["git", "ls-files", "--others", "--exclude-per-directory=.gitignore"]
+    return subprocess.check_output(command, cwd=repository, text=True).split()
+
+
+def test_git_ignores_the_folder(folder, tmp_path):
+    folder.add_client("web", "read")
+    (folder.path / "tls.key").touch()
+
+    assert untracked_files(tmp_path) == []
+
+
+@pytest.mark.parametrize(("rules", "visible"), [("", ["app.log", "app.py"]), ("*.log", ["app.py"])])
+def test_git_ignores_only_the_credentials_in_a_folder_with_other_files(tmp_path, rules, visible):
+    (tmp_path / "app.py").touch()
+    (tmp_path / "app.log").touch()
+    if rules:
+        (tmp_path / ".gitignore").write_text(rules)
+
+    CredentialFolder.create(tmp_path, ["n1"]).add_client("web", "read")
+
+    assert untracked_files(tmp_path) == [".gitignore", *visible]
 
 
 def test_a_folder_with_keys_is_never_overwritten(
