@@ -8,7 +8,7 @@ shares the format of commands with the product, and none of its algorithms.
 import math
 import re
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from operator import eq, gt, lt, ne
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -19,6 +19,7 @@ from raftcache.operations import HELD_PREFIX
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.store import machine
 from raftcache.store.apply import flushes
+from raftcache.store.apply.group_limits import ALL_OR_NOTHING_VERSION, can_all_be_staged
 from raftcache.store.apply.overdue_keys import redis_keys_in
 from raftcache.store.collections import actions
 from raftcache.store.machine import StateMachine
@@ -90,6 +91,10 @@ class _Origin(NamedTuple):
 
 class RefusedError(Exception):
     """An operation has no effect."""
+
+
+class TooLargeError(RefusedError):
+    """An operation has no effect, because it exceeds a limit."""
 
 
 def _refuse(_command: c.Command | c.Operation) -> None:
@@ -355,9 +360,40 @@ class ModelStore:
 
     def _group(self, command: c.Group) -> None:
         if all(map(self._holds, command.compares)):
-            self._batch(command)
+            can_undo = self.version >= ALL_OR_NOTHING_VERSION
+            for op in command.ops:
+                if can_undo and type(op) is c.Group and can_all_be_staged(op.ops):
+                    with suppress(TooLargeError), self._undone_if_refused():
+                        self._nested_group(op)
+                else:
+                    self._try(op)
 
-    def _batch(self, command: c.Batch | c.Group) -> None:
+    def _nested_group(self, command: c.Group) -> None:
+        """Continue after an operation that fails, unless it exceeds a limit."""
+        if not all(map(self._holds, command.compares)):
+            return
+        for op in command.ops:
+            try:
+                if type(op) is c.Group:
+                    self._nested_group(op)
+                else:
+                    self._do(op)
+            except TooLargeError:
+                raise
+            except RefusedError:
+                continue
+
+    @contextmanager
+    def _undone_if_refused(self) -> Iterator[None]:
+        saved = (self.rev, dict(self.keys), dict(self.marks), dict(self.flushed), len(self.events))
+        try:
+            yield
+        except RefusedError:
+            self.rev, self.keys, self.marks, self.flushed, count = saved
+            del self.events[count:]
+            raise
+
+    def _batch(self, command: c.Batch) -> None:
         for op in command.ops:
             self._try(op)
 
@@ -445,7 +481,7 @@ class ModelStore:
         start = len(value) if command.offset is None else command.offset
         end = start + len(command.value)
         if end > command.size_max:
-            raise RefusedError
+            raise TooLargeError
         value += bytes(max(0, end - len(value)))
         value[start:end] = command.value
         self._replace(command.key, bytes(value))
@@ -674,16 +710,11 @@ class ModelStore:
 
     def _txn(self, command: c.Txn) -> None:
         branch = command.then if all(map(self._holds, command.compares)) else command.otherwise
-        saved = (self.rev, dict(self.keys), dict(self.marks), len(self.events))
         flushed = dict(self.flushed)
         try:
-            with self._one_revision():
+            with self._undone_if_refused(), self._one_revision():
                 for op in branch:
                     self._do(op)
-        except RefusedError:
-            self.rev, self.keys, self.marks, count = saved
-            del self.events[count:]
-            raise
         finally:  # A key that it has written and deleted again was never stored.
             self.flushed = {key: flushed[key] for key in flushed if key not in self.keys}
 

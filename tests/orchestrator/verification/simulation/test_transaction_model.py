@@ -18,6 +18,7 @@ COMMIT = c.TransactionCommit(1)
 SESSION = c.OpenSession(60_000)
 EXPIRING = c.SetExpiring(key=A, value=b"1", ttl_ms=10)
 NUMBERED = c.IdempotentCommand(session=1, seq=1, ack=0, digest=0, op=c.Group((), (c.Incr(A, 1),)))
+TOO_LARGE = c.Append(B, b"long", offset=None, size_max=1)
 ALMOST_IDLE_MS = TRANSACTION_IDLE_MS - 1
 
 
@@ -25,7 +26,18 @@ def chunk(*ops):
     return c.TransactionChunk(1, ops)
 
 
+def group(*ops):
+    return c.Group((), ops)
+
+
 LOGS = {
+    "groups above a limit": [
+        group(c.Incr(A, 1), TOO_LARGE, c.Incr(A, 1)),
+        group(c.Incr(A, 1), group(c.Incr(A, 1), TOO_LARGE, c.Incr(A, 1))),
+        group(group(c.Incr(A, 1), group(TOO_LARGE))),
+        group(group(c.Incr(A, 1), c.Mark(A), TOO_LARGE)),
+        group(group(c.Set(B, b"text"), c.Incr(B, 1), c.Incr(A, 1))),
+    ],
     "chunks": [c.Set(A, b"1"), BEGIN, chunk(c.Delete(A)), *[chunk(c.Incr(B, 1))] * 2, COMMIT],
     "second lock": [BEGIN, c.TransactionBegin(2, (0, 1), is_read_only=False), COMMIT],
     "late copy of a refused write": [SESSION, BEGIN, NUMBERED, COMMIT, NUMBERED],
