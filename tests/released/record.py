@@ -1,7 +1,6 @@
 """Record what a release promises: ``python -m tests.released.record VERSION``.
 
-Copy this folder and tests/support into a checkout of the release, and run it there. Copy the folder
-VERSION that it writes back, and add the release to ``releases.COMMITS``.
+Run it on the final source of the release, as "Make a release" in docs/CONTRIBUTING.md describes.
 """
 
 import contextlib

@@ -64,15 +64,16 @@ def check_out(release: str, folder: Path) -> None:
     It includes the bytecode, which each process of each test would otherwise compile again.
     """
     COMPILED.mkdir(exist_ok=True)
+    compiled = COMPILED / COMMITS[release]
     with (COMPILED / f"{release}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (COMPILED / release).exists():
+        if not compiled.exists():
             unfinished = COMPILED / f"{release}.new"
             _write_source(release, unfinished)
             subprocess.run([sys.executable, "-m", "compileall", "-q", unfinished], check=True)
-            unfinished.rename(COMPILED / release)
+            unfinished.rename(compiled)
     for package in PACKAGES:
-        shutil.copytree(COMPILED / release / package, folder / package, dirs_exist_ok=True)
+        shutil.copytree(compiled / package, folder / package, dirs_exist_ok=True)
 
 
 def _write_source(release: str, folder: Path) -> None:
