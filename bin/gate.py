@@ -101,6 +101,11 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
         mode.add_argument(f"--{name}", action="store_const", dest="mode", const=name, help=text)
     parser.set_defaults(mode="default")
     mode.add_argument(
+        "--completeness",
+        action="store_true",
+        help="only the tests that tell where a new operation, command or setting is still missing",
+    )
+    mode.add_argument(
         "--bugs",
         action="store_true",
         help="seed bugs, and see what finds them; an hour or two. `bin/test --bugs -- --help`",
@@ -122,7 +127,16 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     options, for_pytest = parser.parse_known_args(arguments)
     if "--record-durations" in (options.flags or ()) and (options.mode != "all" or for_pytest):
         parser.error("--record-durations replaces the times of all tests: use it only with --all")
+    if options.completeness:
+        for_pytest = ["-q", "--tb=short", *select_marked("completeness"), *for_pytest]
     return options, [argument for argument in for_pytest if argument != "--"]
+
+
+def select_marked(marker: str) -> list[str]:
+    """Return the arguments with which pytest runs the marked tests, and collects no other files."""
+    mark = f"pytest.mark.{marker}".encode()
+    files = [path for path in ROOT.glob("tests/**/test_*.py") if mark in path.read_bytes()]
+    return ["-m", marker, *map(str, sorted(files))]
 
 
 def fix() -> None:

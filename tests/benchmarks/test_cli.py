@@ -15,6 +15,7 @@ def parse(line):
     return name, parser_of(name).parse_args(options)
 
 
+@pytest.mark.completeness
 def test_every_module_with_options_is_a_subcommand():
     folder = BENCHMARKS / "commands"
     paths = [path for path in folder.rglob("*.py") if "def add_arguments" in path.read_text()]

@@ -8,6 +8,7 @@ from collections import Counter
 
 import pytest
 
+from bin import gate
 from tests.support.paths import ROOT
 from tests.support.waiting import BOUND_S
 
@@ -120,6 +121,14 @@ def test_the_two_runs_of_ci_have_every_test_once(tmp_path):
 
     assert Counter(name for name, _case in default) == {"short": 6, "sampled": 2, "feature": 6}
     assert sorted(default + remaining) == sorted(collect(tmp_path))
+
+
+def test_only_files_with_tests_of_completeness_are_collected_for_them():
+    _, arguments = gate.parse(["--completeness", "-x"])
+
+    assert "-m completeness" in " ".join(arguments)
+    assert {str(ROOT / "tests/raftcache/test_operations.py"), "-x"} <= set(arguments)
+    assert __file__ not in arguments
 
 
 def test_a_seed_fixes_the_order_of_any_selection(tmp_path):

@@ -34,18 +34,21 @@ def codes(page: str, heading: str) -> set[int]:
     }
 
 
+@pytest.mark.completeness
 def test_the_exit_codes_of_commands_are_all_there() -> None:
     ours = {code for name, code in vars(errors).items() if name.startswith("EXIT_")}
 
     assert codes("reference/cli.md", "Exit codes") == ours
 
 
+@pytest.mark.completeness
 def test_the_exit_codes_of_nodes_are_all_there() -> None:
     ours = {code for name, code in vars(main).items() if name.startswith("EXIT_")}
 
     assert codes("operate/troubleshooting.md", "Exit codes of nodes") == {0, *ours}
 
 
+@pytest.mark.completeness
 def test_every_alarm_is_explained() -> None:
     section = TROUBLESHOOTING.partition("## Alarms")[2].partition("\n## ")[0]
 
@@ -113,6 +116,7 @@ def test_limits_are_those_of_the_code(what: str, number: int) -> None:
     assert f"{number:,}" in row
 
 
+@pytest.mark.completeness
 def test_every_scenario_is_on_its_page() -> None:
     page = (ROOT / "docs/reference/scenarios.md").read_text(encoding="utf-8")
     names = [
@@ -131,6 +135,7 @@ def test_every_file_that_a_page_names_exists(page: Path) -> None:
     assert [name for name in named if not (ROOT / name).exists()] == []
 
 
+@pytest.mark.completeness
 def test_every_selector_is_explained() -> None:
     section = (
         (ROOT / "docs/reference/cli.md").read_text().partition("## Nodes")[2].partition("\n## ")[0]

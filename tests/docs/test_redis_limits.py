@@ -133,6 +133,7 @@ def figures_in(text: str) -> list[float]:
     return [float(number.replace(",", "")) * UNITS[unit] for number, unit in FIGURE.findall(text)]
 
 
+@pytest.mark.completeness
 def test_every_figure_in_the_tables_of_limits_comes_from_the_code() -> None:
     without_links = re.sub(r"\[([^]]*)\]\([^)]*\)", r"\1", PAGE)
     rows = "".join(TABLE_OF_LIMITS.findall(without_links)).splitlines()
@@ -155,6 +156,7 @@ def test_the_linked_timeout_for_lost_hosts_comes_from_the_code() -> None:
     assert f"after {SILENCE_SECONDS} s for all other connections" in " ".join(page.split())
 
 
+@pytest.mark.completeness
 def test_every_limit_of_the_gateway_is_compared_with_the_page() -> None:
     source = Path(limits.__file__).read_text(encoding="utf-8")
     defined = set(re.findall(r"^([A-Z_]+)(?::| =)", source, re.MULTILINE)) - {"KIB", "MIB"}

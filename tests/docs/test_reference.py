@@ -16,6 +16,7 @@ from tests.support import pages
 
 
 @pytest.mark.parametrize("name", PAGES)
+@pytest.mark.completeness
 def test_the_generated_parts_are_up_to_date(name: str) -> None:
     """If not, run: .venv/bin/python -m bin.references.generate."""
     page = (DOCS / name).read_text(encoding="utf-8")
@@ -50,6 +51,7 @@ def test_every_command_in_a_sentence_exists(page: Path) -> None:
     assert set(named) <= {verb.split()[0] for verb in ENTRIES}
 
 
+@pytest.mark.completeness
 def test_api_reference_has_every_public_name_and_method() -> None:
     page = (DOCS / "reference/api.md").read_text(encoding="utf-8")
     methods = [name for name, _ in inspect.getmembers(client.Client, callable) if name[0] != "_"]

@@ -13,6 +13,7 @@ from .report import noted_tests
 TESTS = noted_tests()
 
 
+@pytest.mark.completeness
 def test_every_bug_has_a_row_that_names_a_test():
     assert set(TESTS) == {bug.name for bug in BUGS}
 

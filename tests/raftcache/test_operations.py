@@ -23,6 +23,8 @@ from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands, results
 from tests.support.protocol_page import examples
 
+pytestmark = pytest.mark.completeness
+
 SESSIONS = {"session_open", "session_keepalive", "session_close"}
 CLIENT_OPERATIONS = {kind.op: kind for kind in get_args(client.Operation)}
 GATEWAY_OPERATIONS = {kind.__struct_config__.tag for kind in get_args(gateway.AnyOperation)}

@@ -73,6 +73,7 @@ def types_in(value):
 
 
 @pytest.mark.slow
+@pytest.mark.completeness
 def test_the_logs_of_the_next_release_will_have_every_command_and_action():
     missing = set(get_args(c.Command | c.Operation | c.Compare | c.CompareRange | Action))
     for seed in range(20):

@@ -12,6 +12,7 @@ from .command_format import FORMAT_FILE, describe_format
 from .releases import HERE, RELEASES, recorded, releases_with
 
 
+@pytest.mark.completeness
 def test_the_newest_release_of_the_changelog_is_recorded():
     newest = re.search(r"^## (\d\S+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[1]
 
@@ -21,6 +22,7 @@ def test_the_newest_release_of_the_changelog_is_recorded():
 
 
 @pytest.mark.parametrize("release", releases_with(FORMAT_FILE))
+@pytest.mark.completeness
 def test_a_released_command_version_gains_no_command_and_no_field(release):
     released = recorded(release, FORMAT_FILE)
 

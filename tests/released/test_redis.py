@@ -29,5 +29,6 @@ def test_replies_are_those_of_the_release(release, tmp_path):
             assert [row for row in rows if not is_compatible(*row)] == [], f"RESP{protocol}"
 
 
+@pytest.mark.completeness
 def test_the_next_release_records_every_command():
     assert set(COMMANDS) <= set(CONVERSATION.encode().translate(None, b"~;").split())

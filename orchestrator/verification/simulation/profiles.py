@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from .aliases import alias_of, name_of
-from .nemesis.all_faults import COMPANIONS, GENERAL, GROUPS, LEASE_FAULTS
+from .nemesis.all_faults import ADMIN_WRITES, COMPANIONS, GENERAL, GROUPS, LEASE_FAULTS
 from .nemesis.crash_points import NEEDS, POINTS
 from .profile import Profile
 from .workload.requests import PLAIN_KEYS, SESSION_KEYS
@@ -269,6 +269,12 @@ PROFILES: Final[dict[str, Draw]] = {
     "points": draw_crash_points,
     "sessions": draw_sessions,
     "watch": _variant(draw_snapshots, watchers=3),
+    "admin_writes": _variant(
+        draw_snapshots,
+        watchers=3,
+        faults=lambda _, profile: (*profile.faults, *tuple(ADMIN_WRITES) * len(profile.faults)),
+        fault_pause_us=(30_000, 200_000),
+    ),
     "small_limits": _variant(
         draw_sessions,
         narrow=True,

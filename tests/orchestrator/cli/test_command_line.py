@@ -35,6 +35,7 @@ def test_help_has_the_everyday_commands_on_one_screen(arguments, capsys):
 
 
 @pytest.mark.parametrize("arguments", ["--help-all", "help --help-all", "--help --help-all"])
+@pytest.mark.completeness
 def test_help_all_lists_each_command_once_and_marks_those_with_endpoints(arguments, capsys):
     assert main(arguments.split()) == 0
 

@@ -31,6 +31,7 @@ WRITES = [
 ]
 
 
+@pytest.mark.completeness
 def test_every_command_that_writes_has_the_option():
     fenced = {
         verb

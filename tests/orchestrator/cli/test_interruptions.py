@@ -48,6 +48,7 @@ def interrupted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dispatch, "_run", interrupt)
 
 
+@pytest.mark.completeness
 def test_every_command_that_changes_something_has_advice() -> None:
     assert set(ADVICE) == set(LISTED) - CHANGE_NOTHING - CLEAN_UP
     assert all(any(f"{line} ".startswith(f"{verb} ") for line in LINES) for verb in ADVICE)

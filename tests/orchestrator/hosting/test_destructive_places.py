@@ -3,6 +3,8 @@
 import ast
 from collections import Counter
 
+import pytest
+
 from tests.orchestrator.hosting.destructive_places import PLACES
 from tests.support.paths import ROOT
 
@@ -50,6 +52,7 @@ def destructive_calls():
     return dict(+found)
 
 
+@pytest.mark.completeness
 def test_every_destructive_call_is_listed():
     listed = {module: calls for place in PLACES for module, calls in place.calls.items()}
 

@@ -226,6 +226,7 @@ def test_only_a_gateway_that_answers_200_works(reply: bytes, works: bool) -> Non
     assert not gateway.is_answering(state), "nobody listens there any more"
 
 
+@pytest.mark.completeness
 def test_every_setting_of_the_gateway_is_compared(paths: Paths) -> None:
     compared = gateway.wanted_settings(paths, state_of(SPEC), SPEC)
 

@@ -3,6 +3,8 @@
 import asyncio
 import inspect
 
+import pytest
+
 from raftcache.client import AsyncClient, Client
 from tests.support.effort import scaled
 from tests.support.fake_node import FakeNode, Fields, Request, found
@@ -19,6 +21,7 @@ def methods(kind: type) -> dict[str, list[str]]:
     }
 
 
+@pytest.mark.completeness
 def test_both_clients_have_the_same_methods_with_the_same_parameters():
     assert methods(AsyncClient) == methods(Client)
 

@@ -35,6 +35,7 @@ def fill(node, variant):
     return lambda key, kind="list": write(node.ask, prefix + key, kind)
 
 
+@pytest.mark.completeness
 def test_every_operation_has_a_case():
     assert set(map(type, REFUSED + ACCEPTED)) == set(get_args(Operation))
 

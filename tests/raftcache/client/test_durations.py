@@ -211,6 +211,7 @@ def test_the_signatures_have_the_known_kinds_of_durations():
     assert {it.partition(":")[2] for it in DURATIONS} == {*names, "stale", "wait", "patience"}
 
 
+@pytest.mark.completeness
 def test_every_duration_has_a_rule():
     assert [it for it in DURATIONS if rule_of(it) is None] == []
 

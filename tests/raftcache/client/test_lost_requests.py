@@ -454,6 +454,7 @@ def public_classes():
 
 
 @pytest.mark.parametrize("public", list(public_classes()))
+@pytest.mark.completeness
 def test_every_method_has_a_case(public):
     name = public.__name__.removeprefix("Async").replace("Namespace", "Client")
     methods = {

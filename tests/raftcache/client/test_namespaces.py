@@ -25,6 +25,7 @@ def root(kind, node):
         yield client
 
 
+@pytest.mark.completeness
 def test_every_method_of_a_client_works_in_a_nested_namespace(root):
     view = root.wrap(root.namespace("a/").namespace("b/"))
     methods = {name for name in dir(Client) if name[0] != "_"} - {"local", "state", "cas"}

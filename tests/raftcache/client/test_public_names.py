@@ -44,6 +44,7 @@ def test_types_are_exact_in_pyright():
     check(program("pyright", "python"), "--pythonpath", sys.executable, PROGRAM)
 
 
+@pytest.mark.completeness
 def test_package_exports_every_error():
     names = {
         error.__name__
@@ -74,6 +75,7 @@ def test_every_public_class_has_its_source_and_its_annotations():
         get_type_hints(kind)
 
 
+@pytest.mark.completeness
 def test_the_top_package_exports_every_public_error():
     for name, kind in PUBLIC.items():
         if inspect.isclass(kind) and issubclass(kind, Exception):

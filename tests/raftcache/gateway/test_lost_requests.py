@@ -244,6 +244,7 @@ def test_a_node_whose_requests_are_lost_is_not_shown_as_working(node, prepared_g
     node.deliver_late()
 
 
+@pytest.mark.completeness
 def test_every_command_and_route_has_a_case():
     names = {command.split()[0] for text in REDIS for command in text.split(";")}
 

@@ -75,6 +75,7 @@ def with_role(client_role):
     return cluster, leader, follower
 
 
+@pytest.mark.completeness
 def test_every_role_and_every_operation_is_tested():
     assert set(ALLOWED) == {None, *get_args(ClientRole)}
     assert set(REQUESTS) == set(REQUEST_WIRES)

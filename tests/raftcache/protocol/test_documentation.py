@@ -19,6 +19,7 @@ NOT_SIMULATED = "fault_"
 
 
 @pytest.mark.slow
+@pytest.mark.completeness
 def test_every_example_is_answered_as_the_page_says() -> None:
     cluster = SimulatedCluster(1, CALM).up()
     cluster.elect()
@@ -68,6 +69,7 @@ def test_example_comparison_detects_differences() -> None:
         assert len(differences(example, wrong)) == 1, wrong
 
 
+@pytest.mark.completeness
 def test_every_operation_and_every_field_is_on_the_page() -> None:
     page = text()
 

@@ -172,6 +172,7 @@ def test_a_newer_identity_is_refused_by_name() -> None:
         recovered_from(disk)
 
 
+@pytest.mark.completeness
 def test_the_page_has_every_field_of_the_identity() -> None:
     section = PAGE.read_text(encoding="utf-8").partition("## Identity")[2].partition("\n## ")[0]
     fields = json.loads((CURRENT / "identity").read_text(encoding="utf-8"))["identity"]

@@ -11,6 +11,7 @@ from tests.support.simulated_nodes import ready
 PAGE = ROOT / "docs" / "operate/monitoring.md"
 
 
+@pytest.mark.completeness
 def test_every_counter_is_exported_with_its_own_value_and_description():
     cluster, leader, _ = ready()
     values = {name: value for value, name in enumerate(counter_descriptions(), 100)}
@@ -26,5 +27,6 @@ def test_every_counter_is_exported_with_its_own_value_and_description():
 
 
 @pytest.mark.parametrize("name", counter_descriptions())
+@pytest.mark.completeness
 def test_a_counter_is_documented(name):
     assert f"`raftcache_{name}_total`" in PAGE.read_text()

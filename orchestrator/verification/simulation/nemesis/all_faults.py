@@ -75,9 +75,13 @@ LEASE_FAULTS: Final = {
     "suspect_leader": Kind(leader.suspect_leader, "cut off or pause the leader during reads"),
     "late_transfer": Kind(leader.late_transfer, "delay a transfer of the leadership"),
 }
+ADMIN_WRITES: Final = {
+    "compact": Kind(process.compact, "compact the history through {}"),
+    "record_backup": Kind(process.record_backup, "report a backup to {}"),
+}
 GENERAL: Final = {name: kind for group in GROUPS.values() for name, kind in group.items()}
 """The kinds that are drawn with and without read leases."""
-KINDS: Final = {**GENERAL, **LEASE_FAULTS}
+KINDS: Final = {**GENERAL, **LEASE_FAULTS, **ADMIN_WRITES}
 COMPANIONS: Final = {"restore_old_directory": ("lose_state", "lose_state")}
 """Other faults that some kinds need to have an effect."""
 

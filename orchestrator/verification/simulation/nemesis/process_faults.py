@@ -127,3 +127,19 @@ def _check_successor(call: SimulatedCall) -> None:
 def snapshot(faults: FaultInjector, _random: Random, name: str) -> None:
     """Ask some node to take a snapshot now."""
     faults.cluster.request(name, "snapshot", admin=True, timeout_ms=TIMEOUT_MS)
+
+
+@on_node
+def compact(faults: FaultInjector, random: Random, name: str) -> None:
+    """Ask some node to drop the history up to a recent revision."""
+    to = max(1, faults.cluster.checks.newest_rev - random.randrange(8))
+    faults.cluster.request(name, "compact", admin=True, to=to, timeout_ms=TIMEOUT_MS)
+
+
+@on_node
+def record_backup(faults: FaultInjector, random: Random, name: str) -> None:
+    """Report a backup to some node. Its time may be before that of the last backup."""
+    unix_ms = random.randint(1, 2**40)
+    faults.cluster.request(
+        name, "record_backup", admin=True, unix_ms=unix_ms, timeout_ms=TIMEOUT_MS
+    )

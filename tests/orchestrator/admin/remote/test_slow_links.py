@@ -18,6 +18,7 @@ DELAY_SECONDS = 0.6
 COMMANDS = ["set a 1", "keys", "lock name -- true", "inspect memory", "snapshot save saved", "wait"]
 
 
+@pytest.mark.completeness
 def test_every_command_for_other_hosts_has_a_timeout():
     with_timeout = {
         verb

@@ -55,6 +55,7 @@ def as_yaml(flag, text):
     return f'{section}:\n  {key.replace("-", "_")}: "{text}"\n'
 
 
+@pytest.mark.completeness
 def test_every_setting_has_an_example_here():
     assert EXAMPLES.keys() == flags().keys()
 

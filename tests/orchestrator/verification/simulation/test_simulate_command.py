@@ -41,6 +41,7 @@ def test_single_seed_prints_its_profile_and_trace_hash(capsys: Captured) -> None
     assert "All guarantees were kept." in Path("runs", "seed-5.html").read_text()
 
 
+@pytest.mark.completeness
 def test_help_names_every_profile(capsys: Captured) -> None:
     with pytest.raises(SystemExit):
         main(["simulate", "--help"])

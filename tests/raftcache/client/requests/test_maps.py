@@ -72,6 +72,7 @@ def defined(structs):
         (maps.Result, RESULTS),
     ],
 )
+@pytest.mark.completeness
 def test_declared_fields_have_the_names_and_types_of_the_protocol(typed_dict, structs):
     protocol = defined(structs) | {"op": set(operations.OPERATIONS)}
     for name, own in declared(typed_dict).items():
@@ -82,6 +83,7 @@ def test_declared_fields_have_the_names_and_types_of_the_protocol(typed_dict, st
             assert all(kind in allowed or type(kind) in allowed for kind in own), name
 
 
+@pytest.mark.completeness
 def test_all_fields_of_the_named_operations_are_declared():
     requests = [operations.OPERATIONS[name].request for name in get_args(maps.OperationName)]
 

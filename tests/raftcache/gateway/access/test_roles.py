@@ -33,6 +33,7 @@ def refusals(running, token, wanted=ALL):
     return {route: status for route, status in found.items() if status}
 
 
+@pytest.mark.completeness
 def test_the_role_of_every_route_is_tested(gateway):
     paths = json.loads(gateway.ask("GET", "/openapi.json").body)["paths"]
 

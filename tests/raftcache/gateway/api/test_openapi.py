@@ -33,6 +33,7 @@ def document():
         return json.loads(running.ask("GET", "/openapi.json").body)
 
 
+@pytest.mark.completeness
 def test_every_route_is_described_with_its_errors(document):
     paths = document["paths"]
     operations = [one for path in paths.values() for one in path.values()]

@@ -52,6 +52,7 @@ def test_random_hyperloglogs_get_the_replies_of_redis(gateway, real_redis, seed)
         comparison.run(200, pipeline=4)
 
 
+@pytest.mark.completeness
 def test_the_random_commands_cover_the_table():
     forms = itertools.chain(FORMS, BIT_FORMS, HYPERLOGLOG_FORMS, *FORMS_BY_TYPE.values())
     names = {form.split()[0].encode() for form in forms} | {b"FLUSHDB", b"FLUSHALL"}

@@ -135,10 +135,12 @@ def title_of(case):
     return f"{case.op}: {case.title}"
 
 
+@pytest.mark.completeness
 def test_every_operation_has_a_worst_case():
     assert {case.op for case in worst_cases(FEW)} == set(OPERATIONS)
 
 
+@pytest.mark.completeness
 def test_every_operation_of_batches_is_repeated_in_each_kind_of_them():
     titles = list(map(title_of, worst_cases(FEW)))
 

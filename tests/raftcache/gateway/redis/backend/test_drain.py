@@ -102,6 +102,7 @@ def await_withheld(cluster, count):
     wait_until(lambda: len(clients) == count, "the commands are withheld")
 
 
+@pytest.mark.completeness
 def test_the_cases_cover_all_pops_of_the_command_table():
     rows = COMMANDS.values()
 

@@ -57,6 +57,7 @@ def end_session(cluster):
     cluster.store.ask("session_close", session=cluster.writes[-1]["session"])
 
 
+@pytest.mark.completeness
 def test_the_examples_cover_all_pops():
     names = [text.split()[0].lower() for text in BLOCKING_POPS + BLOCKING_MOVES + PLAIN_POPS]
     assert set(names) == POPS - GROUP_READS >= {row.name for row in ROWS}

@@ -64,6 +64,7 @@ def numbered(count, prefix=b"key:"):
     return {b"%b%05d" % (prefix, number): b"%d" % number for number in range(count)}
 
 
+@pytest.mark.completeness
 def test_the_docs_list_exactly_the_commands_of_the_gateway():
     page = (ROOT / "docs/reference/redis.md").read_text()
     rows = page.partition("| group | commands |\n")[2].partition("\n\n")[0]
