@@ -1,24 +1,9 @@
-# The manual as a site with search. `bin/docs` serves it, and `bin/docs build` builds it.
+# Zensical's configuration. main.py adds the navigation from the lists in docs/README.md.
 site_name: Raft Cache
 site_description: A strongly consistent, replicated, in-memory key-value cache
-docs_dir: ..
-site_dir: ../../.site
-exclude_docs: |
-  /site/*.py
-  /site/*.yml
-  __pycache__/
-# The navigation comes from the lists in docs/README.md.
-hooks: [hooks.py]
-
-strict: true
-validation:
-  omitted_files: warn
-  absolute_links: warn
-  unrecognized_links: warn
-  anchors: warn
+dev_addr: 127.0.0.1:7300 # The examples of the manual use port 8000.
 
 theme:
-  name: material
   font: false # Otherwise each page would load fonts from another site.
   features:
     - content.code.copy
@@ -29,11 +14,19 @@ theme:
     - {media: "(prefers-color-scheme: light)", scheme: default}
     - {media: "(prefers-color-scheme: dark)", scheme: slate}
 
+plugins:
+  - search:
+      # Words end at dots but not at underscores, so `election_timeout` finds exactly that setting.
+      separator: '[\s\-,:;!=|*\[\](){}"`/]+|\.(?!\d)'
+
 extra_css: [site/tables.css]
 
 markdown_extensions:
+  - docs.site.tables:Tables
   - pymdownx.highlight
   - pymdownx.superfences
   - toc:
       permalink: true
       toc_depth: 3
+      # The same anchors as on GitHub.
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
