@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.blocking.background_transport import BackgroundTransport
+from raftcache.client.connections.blocking.idle_drivers import cluster_answers
 from raftcache.client.connections.blocking.transport import Interrupted
 from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.connections.shared.session_manager import NO_CHANGE
@@ -42,9 +43,13 @@ LATE_SHARE: Final = 0.2
 SILENT_SHARE: Final = 0.4
 """The share of the patience for which a probe must have waited in vain. Larger: a busy program,
 whose probe runs only a part of the time, needs a retry to notice an outage."""
-RETRY_FACTORS: Final = (1, 2, 4, 8, 16)
-"""The timeouts of the retries, as multiples of the patience. They grow, because one iteration of a
-busy event loop can take longer than the patience."""
+BUSY_RETRIES: Final = 5
+"""How often a call is retried if the program notices its timeouts late."""
+LAG_FACTOR: Final = 4
+"""A retry gets this multiple of the program's lag as extra time, because a request needs several
+iterations of a busy event loop."""
+TIMEOUT_FACTOR_MAX: Final = 16
+"""The longest timeout of a retry, as a multiple of the patience."""
 STEP_SHARE: Final = 0.15
 """The most that one wait of a probe counts, because the process may have been suspended in it."""
 _WAIT_MS_MAX: Final = 20
@@ -194,8 +199,12 @@ class Attempt:
         self, outage: Outage, patience: float, slots: "Mapping[bool, Semaphore] | None" = None
     ) -> None:
         self._slots = slots
+        """Limit the requests of tasks. None: the caller is a thread, which waits in the pool."""
         self.outage = outage
         self.patience = self._timeout = patience
+        self._began_s = now_s()
+        self._lag_s = 0.0
+        """How late the program has noticed the last timeout."""
         self.retries = 0
         self.is_write = False
         """Whether the latest request is a write."""
@@ -203,11 +212,19 @@ class Attempt:
     def begin_request(self, *, is_write: bool) -> None:
         """Record that the call waits for the cluster, until :meth:`end_request`."""
         self.is_write = is_write
+        self._began_s = now_s()
         self.outage.expect_answer(self)
+        if self._slots is None:
+            cluster_answers.set(self._cluster_answers)
 
     def end_request(self) -> None:
         """Record that the call no longer waits."""
         self.outage.waiting.pop(self, None)
+        if self._slots is None:
+            cluster_answers.set(None)
+
+    def _cluster_answers(self) -> bool:
+        return not (self.outage.is_known or self.is_cluster_silent(is_write=self.is_write))
 
     def is_cluster_silent(self, *, is_write: bool = False) -> bool:
         """Return whether the cluster answers neither the probe nor other calls.
@@ -225,15 +242,30 @@ class Attempt:
         if self.is_cluster_silent():
             self.outage.begin(self.patience)
             return False
+        lag_s = max(0, now_s() - self._began_s - self._timeout)
         if (
             self.is_cluster_silent(is_write=self.is_write)
             or isinstance(error, Overloaded | InternalError)
-            or self.retries == len(RETRY_FACTORS)
+            or self.retries >= self._retries_max(lag_s)
         ):
             return False
-        self._timeout = self.patience * RETRY_FACTORS[self.retries]
+        # A single pause, such as a suspension, says nothing about the time that a retry needs.
+        extra_s = LAG_FACTOR * min(lag_s, self._lag_s)
+        self._timeout = min(self._timeout + extra_s, self.patience * TIMEOUT_FACTOR_MAX)
+        self._lag_s = lag_s
         self.retries += 1
         return True
+
+    def _retries_max(self, lag_s: float) -> int:
+        """Return the limit of retries. One is always allowed, as a short pause causes no lag."""
+        if lag_s >= self.patience * LATE_SHARE:
+            return BUSY_RETRIES
+        return 2 if self.others_were_answered else 1
+
+    @property
+    def others_were_answered(self) -> bool:
+        """Whether the cluster has answered a request of the same kind since the latest began."""
+        return self.outage.answered_s[self.is_write] >= self._began_s
 
     def send(self, spec: RequestSpec[Any]) -> Steps[Any]:
         """Send a request and return its result."""
@@ -247,7 +279,7 @@ class Attempt:
             yield Await(slots.acquire())
         try:
             self.begin_request(is_write=is_write)
-            if is_queued and (self.outage.is_known or self.is_cluster_silent(is_write=is_write)):
+            if is_queued and not self._cluster_answers():
                 raise Unreachable("the cluster has not answered earlier calls")
             result = yield from steps(self._timeout)
         finally:

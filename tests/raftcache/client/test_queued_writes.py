@@ -25,6 +25,7 @@ from raftcache.client import (
     Unreachable,
 )
 from raftcache.client.connections.blocking import write_queue
+from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.prefixes import keys_used
 from raftcache.operations import OPERATIONS
 from tests.support.clients import connected
@@ -412,6 +413,28 @@ def test_the_thread_survives_any_exception(client, monkeypatch, caplog, owner, n
         client.flush()
     assert client.write_stats() == {"written": 2 - failed, "failed": failed}
     assert error.__name__ in caplog.text
+
+
+@plain
+@pytest.mark.parametrize(("error", "failed"), [(Unreachable, 0), (Timeout, 1)])
+def test_a_pause_of_the_program_is_no_outage(client, monkeypatch, error, failed):
+    def pause(*_arguments):
+        del sender._transport.perform
+        sender.deadline_ms = now_ms() - 10_000
+        raise error("the deadline has passed")
+
+    monkeypatch.setattr(write_queue, "ANSWER_MS", write_queue.SEND_MS + 1)  # all writes are old
+    monkeypatch.setattr(write_queue, "_BATCH_OPS", 1)
+    client.set("a", "1", wait=False)
+    client.flush()
+    sender = client._root._write_queue._sender
+    sender._transport.perform = pause
+
+    for key in "bc":
+        client.set(key, "1", wait=False)
+    client.flush()
+
+    assert client.write_stats() == {"written": 3 - failed, "failed": failed}
 
 
 @plain

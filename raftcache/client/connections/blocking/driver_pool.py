@@ -74,7 +74,7 @@ class DriverPool:
             Unreachable: All drivers were busy until the deadline.
             Interrupted: The client was closed.
         """
-        driver, _ = self._driver(deadline_ms)
+        driver, deadline_ms = self._driver(deadline_ms)
         try:
             return driver.worker.do(partial(driver.run, work), deadline_ms)
         finally:
@@ -83,7 +83,9 @@ class DriverPool:
 
     def send(self, spec: RequestSpec[Any], deadline_ms: float) -> maps.Result:
         """Send one call and return its successful reply. It raises the same as :meth:`do`."""
-        driver, is_direct = self._driver(deadline_ms)
+        # Under gevent, a wait for a socket would block all greenlets.
+        is_direct = new_poll is not None and not uses_gevent()
+        driver, deadline_ms = self._driver(deadline_ms)
         try:
             if is_direct and (reply := driver.send(spec, deadline_ms)):
                 return reply
@@ -176,26 +178,21 @@ class DriverPool:
                 return _CLEANUP_AGAIN_S
         return None
 
-    def _driver(self, deadline_ms: float) -> tuple[Driver, bool]:
-        """Return a driver for the calling thread, and whether it may use the connections itself."""
+    def _driver(self, deadline_ms: float) -> tuple[Driver, float]:
+        """Return an idle or a new driver, or wait for a busy driver. Also return the deadline."""
         ident = get_ident()
         if ident in self._callees:
             raise RuntimeError(
                 "a destructor that runs in the client's own thread can't use the client"
             )
-        if uses_gevent():  # a wait for a socket would block all greenlets
-            return self._take(deadline_ms), False
-        if ident == main_thread().ident:
-            return self._main, new_poll is not None
-        return self._take(deadline_ms), new_poll is not None
-
-    def _take(self, deadline_ms: float) -> Driver:
-        """Return an idle driver or a new driver, or wait for a busy driver."""
+        if ident == main_thread().ident and not uses_gevent():
+            return self._main, deadline_ms
         try:
-            return self._idle.drivers.pop()
+            return self._idle.drivers.pop(), deadline_ms
         except IndexError:
             pass
-        return self._grow() or self._idle.wait(deadline_ms)
+        driver = self._grow()
+        return self._idle.wait(deadline_ms) if driver is None else (driver, deadline_ms)
 
     def _grow(self) -> Driver | None:
         """Add a driver and return it, unless the pool is full."""

@@ -15,13 +15,15 @@ from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.routing import RoutedCall, Routing
 from raftcache.client.requests.specs import PROBE
 from raftcache.client.requests.wire_format import error_of
-from raftcache.errors import NO_ANSWER, RequestError
+from raftcache.errors import NO_ANSWER, DefiniteError, RequestError
 
 from .session import BlockingSessionManager
 from .transport import BlockingTransport
 
 _BYTES_PER_MS: Final = 5_000
 """The transfer rate that is assumed when extending the deadline of a large request."""
+_LAG_MS: Final = 200
+"""If a timeout is noticed this late, the program was busy or suspended. That is no outage yet."""
 
 
 class _Transport(BlockingTransport):
@@ -52,9 +54,11 @@ class WriteSender:
         self._round_trip = routing.nodes.round_trip
         self._sessions.keepalive.routing.nodes.round_trip = self._round_trip
         self._is_probing = False
+        self._timeouts = 0
+        """How many requests in a row got no answer."""
         self._sessions.keepalive.worker.wake()  # Python 3.12.0 to 3.12.2 start no thread at exit.
         self.is_unanswered = False
-        """Whether the last request got no answer in time."""
+        """Whether the last request got no answer in time, although the program was running."""
         self.deadline_ms = -math.inf
         """The deadline of the current or most recent request."""
 
@@ -78,6 +82,16 @@ class WriteSender:
         Raises:
             RequestError: The whole batch has failed.
         """
+        try:
+            return self._send(ops, timeout_ms, in_last_session=in_last_session)
+        except NO_ANSWER as error:
+            if self.is_unanswered or not isinstance(error, DefiniteError):
+                raise
+        return self._send(ops, timeout_ms, in_last_session=in_last_session)
+
+    def _send(
+        self, ops: Sequence[maps.Operation], timeout_ms: float, *, in_last_session: bool
+    ) -> list[RequestError | None]:
         spec = msgspec.structs.replace(NO_CHANGE, fields={"ops": ops}) if ops else NO_CHANGE
         size = sum([len(op.get("value", "")) for op in ops])
         numbered = self._sessions.number_in_last(spec.fields) if in_last_session else None
@@ -92,11 +106,14 @@ class WriteSender:
                 self._sessions.send(self._transport, spec, self.deadline_ms, numbered)
             )
         except RequestError as error:
-            self.is_unanswered = isinstance(error, NO_ANSWER)
+            self._timeouts = self._timeouts + 1 if isinstance(error, NO_ANSWER) else 0
+            tolerated = 1 if now_ms() >= self.deadline_ms + _LAG_MS else 0
+            self.is_unanswered = self._timeouts > tolerated
             if self.is_unanswered and not self._is_probing:  # the link may have become slow
                 self._is_probing = True
                 self._sessions.keepalive.worker.wake(self._probe_in_background)
             raise
+        self._timeouts = 0
         self.is_unanswered = False
         return [None if result["ok"] else error_of(result) for result in reply["results"]]
 

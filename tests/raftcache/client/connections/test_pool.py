@@ -12,6 +12,7 @@ from raftcache.client import Client, Unreachable, change_waits
 from raftcache.client.connections.blocking import driver_pool, idle_drivers, transport
 from raftcache.client.connections.shared import descriptors
 from raftcache.client.forks import generation
+from raftcache.client.recipes import outages
 from raftcache.client.requests.clock import now_ms
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S, wait_until
@@ -32,7 +33,8 @@ def shared(node, threads):
 
 
 def occupy(client, count):
-    return [client._drivers._take(now_ms()) for _ in range(count)]
+    with ThreadPoolExecutor(1) as thread:
+        return [thread.submit(client._drivers._driver, now_ms()).result()[0] for _ in range(count)]
 
 
 def release(client, drivers):
@@ -83,6 +85,38 @@ def test_interrupted_wait_loses_no_driver(monkeypatch):
     with pytest.raises(KeyboardInterrupt):
         idle.wait(now_ms())
     assert list(idle.drivers) == ["driver"]
+
+
+@pytest.mark.parametrize(
+    ("state", "deadline_ms"), [("busy", 350), ("stuck", 100), ("outage", 100), ("ended", 100)]
+)
+def test_cached_call_keeps_its_timeout_in_a_busy_pool(shared, monkeypatch, state, deadline_ms):
+    def wait(_seconds):
+        times.pop(0)
+        idle._turns += state != "stuck"
+        return len(times) == 1
+
+    idle, times = idle_drivers.IdleDrivers(), [0, 100, 200, 250]
+    monkeypatch.setattr(idle_drivers, "now_ms", lambda: times[0])
+    monkeypatch.setattr(outages.Outage, "expect_answer", lambda *_: None)
+    attempt = outages.Attempt(outages.outage_of(shared), BOUND_S)
+    attempt.outage.is_known = state == "outage"
+    attempt.begin_request(is_write=False)
+    if state == "ended":
+        attempt.end_request()
+
+    extended_ms = idle._await_turn(SimpleNamespace(done=SimpleNamespace(wait=wait)), 100)
+
+    attempt.end_request()
+    assert extended_ms == deadline_ms
+
+
+def test_watch_needs_only_its_own_descriptors(shared, monkeypatch):
+    shared.get("k")
+    monkeypatch.setattr(descriptors, "are_free", lambda count: count <= descriptors.FOR_CONTEXT)
+    with shared.watch("k") as watch:
+        shared.set("k", "v")
+        assert watch.next(BOUND_S).value == b"v"
 
 
 def test_close_ends_the_waits(shared, store, threads, monkeypatch):

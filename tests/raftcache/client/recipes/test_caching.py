@@ -19,7 +19,7 @@ from tests.support.memory_store import MemoryStore, refusing
 
 from .actor import Actor
 
-ATTEMPTS = 1 + len(outages.RETRY_FACTORS)
+ATTEMPTS = 3
 
 
 class NoCluster:
@@ -63,7 +63,7 @@ def slow(x: int) -> int:
 
 def caching(function: Any = slow, **options: Any) -> Caching:
     with Client("tcp://127.0.0.1:1") as client:
-        made = {"ttl": 60, "stale": 0, "wait": 30, "patience": 9, "key": None, **options}
+        made = {"ttl": 60, "stale": 0, "wait": 30, "patience": 900, "key": None, **options}
         cache = Caching(client, function, **made)
     cache._client, cache._outage = NoCluster(), KnownOutage()
     outages._by_client[cache._client] = cache._outage
@@ -184,7 +184,7 @@ def test_a_timeout_while_other_calls_are_answered_is_no_outage(store, operation,
     def fail(request):
         if request["op"] != operation or not errors:
             return None
-        Actor(store, lambda: cache.look_up(b"other", [])).run()
+        Actor(store, lambda: cache.look_up(b"other%d" % len(errors), [])).run()
         return errors.pop()
 
     worker = Actor(store, lambda: cache.look_up(b"k", []))

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import threading
+from contextlib import closing
 
 import pytest
 
@@ -165,6 +166,29 @@ def test_a_timeout_is_no_outage_unless_the_probe_is_unanswered(client, monkeypat
     function()
 
     assert (calls, caplog.text) == ([1], "")
+
+
+@pytest.mark.parametrize(
+    ("lags", "timeouts"),
+    [
+        pytest.param([0, 0], [1, 1], id="idle"),
+        pytest.param([3_600, 0], [1, 1], id="suspended"),
+        pytest.param([1] * 6, [1, 1, 5, 9, 13, 16], id="busy"),
+    ],
+)
+def test_only_a_program_that_keeps_lagging_gets_longer_timeouts(monkeypatch, lags, timeouts):
+    seen, retried = [], []
+    monkeypatch.setattr(outages, "now_s", lambda: sum(seen) + sum(lags[: len(seen)]))
+    monkeypatch.setattr(outages.Outage, "expect_answer", lambda *_: None)
+    with closing(outages.Outage(["tcp://127.0.0.1:1"])) as outage:
+        attempt = outages.Attempt(outage, 1)
+        for _ in lags:
+            with closing(attempt.send(outages._READ_PROBE)) as steps:
+                seen.append(next(steps).seconds)
+            retried.append(attempt.on_failure(Timeout("no answer")))
+
+    assert seen == timeouts
+    assert retried.index(False) == len(lags) - 1
 
 
 def test_the_start_and_the_end_of_an_outage_are_logged_once(client, store, caplog):
