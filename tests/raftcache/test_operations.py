@@ -11,6 +11,7 @@ from msgspec.structs import fields as fields_of
 from orchestrator.verification.checker import history
 from raftcache import client, operations
 from raftcache.client import AsyncNearCache, NearCache
+from raftcache.client.requests import maps
 from raftcache.client.requests.prefixes import keys_used, with_prefix
 from raftcache.client.requests.value_codecs import BYTES
 from raftcache.client.requests.wire_format import error_of
@@ -117,6 +118,11 @@ LAYERS = [
         in_batch,
         lambda row: row.name in CLIENT_OPERATIONS,
         NOT_IN_CLIENT_BATCHES,
+    ),
+    Layer(
+        "raftcache/client/requests/maps.py",
+        in_batch,
+        lambda row: row.name in get_args(maps.OperationName),
     ),
     Layer("raftcache/client/__init__.py", in_batch, is_in_client_batches, NOT_IN_CLIENT_BATCHES),
     Layer(
