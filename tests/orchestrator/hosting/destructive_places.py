@@ -113,7 +113,7 @@ PLACES = [
             "orchestrator/cli/commands/config": 1,
             "orchestrator/cli/commands/render": 1,
             "orchestrator/cli/first_process": 1,
-            "orchestrator/hosting/credentials": 2,
+            "orchestrator/hosting/credentials": 4,
             "orchestrator/hosting/folder/fault_file": 1,
             "orchestrator/hosting/folder/node_settings": 3,
             "orchestrator/hosting/folder/paths": 2,
