@@ -1,6 +1,7 @@
 """Every file that a start needs is written by `replace_file`, and survives a power cut."""
 
 import ast
+import fcntl
 import os
 import re
 from collections import Counter
@@ -57,7 +58,8 @@ def test_the_content_is_synced_before_its_name_and_the_folder_after(tmp_path, mo
         synced.append((found.st_ino, found.st_size, path.exists()))
 
     monkeypatch.setattr(os, "fsync", sync)
-    monkeypatch.setattr(os, "fdatasync", sync)
+    monkeypatch.setattr(os, "fdatasync", sync, raising=False)
+    monkeypatch.delattr(fcntl, "F_FULLFSYNC", raising=False)  # macOS then uses fsync
 
     write(path)
 

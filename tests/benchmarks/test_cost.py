@@ -1,16 +1,15 @@
 """The benchmark that counts the work of one operation."""
 
-import sys
-
 import pytest
 
 from benchmarks.commands import cost
 from tests.support.paths import ROOT
 from tests.support.programs import program
+from tests.support.skips import needs_linux
 
 from .scripts import run_benchmark
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+pytestmark = needs_linux
 
 
 @pytest.mark.processes

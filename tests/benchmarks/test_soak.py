@@ -12,6 +12,7 @@ from benchmarks.cache_soak.collection_types import TYPES
 from benchmarks.cache_soak.collector import Expected
 from benchmarks.cache_soak.expected import ExpectedCounter, ExpectedValues, value_of, version_of
 from benchmarks.cache_soak.usage import memory_of
+from tests.support.skips import needs_linux
 
 PERMANENT, EXPIRING = "w0/permanent/1", "w0/expiring/1"
 SMALL = (
@@ -67,7 +68,7 @@ def test_use_beyond_a_formula_ends_the_soak_with_exit_code_1(tmp_path, monkeypat
         assert what in done.stdout
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+@needs_linux
 def test_the_peak_of_memory_includes_what_was_freed_between_samples():
     size = 64 * 2**20
     # A new process, because this one could reuse memory that earlier tests have freed.

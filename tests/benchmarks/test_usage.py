@@ -2,7 +2,6 @@
 
 import mmap
 import os
-import sys
 from unittest.mock import Mock
 
 import pytest
@@ -13,8 +12,7 @@ from benchmarks.peers.resting_data import finish_snapshots
 from benchmarks.peers.usage import peak_bytes, reset_peak, written_bytes
 from benchmarks.peers.work import Sample, Work
 from raftcache.settings import MIB
-
-needs_proc = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+from tests.support.skips import needs_linux
 
 
 def sample(**usage):
@@ -41,7 +39,7 @@ def test_a_snapshot_that_outlasts_the_load_is_counted(monkeypatch):
     assert finish_snapshots(Mock(), 0.001) == 4 * MIB
 
 
-@needs_proc
+@needs_linux
 def test_writes_to_files_are_counted(tmp_path):
     before = written_bytes([os.getpid()])
 
@@ -50,7 +48,7 @@ def test_writes_to_files_are_counted(tmp_path):
     assert written_bytes([os.getpid()]) - before >= MIB
 
 
-@needs_proc
+@needs_linux
 def test_freed_memory_counts_for_the_peak_until_it_is_reset():
     with mmap.mmap(-1, 32 * MIB) as memory:
         memory[:: mmap.PAGESIZE] = bytes(len(memory) // mmap.PAGESIZE)

@@ -15,10 +15,11 @@ from orchestrator.hosting.config.spec import PORT_BAND
 from orchestrator.hosting.processes.ports import reserve_ports
 from tests.support.effort import scaled
 from tests.support.lua import needs_lua
-from tests.support.macos import make_macos_python
+from tests.support.macos import make_macos_python, running_imitation
 from tests.support.pages import PAGES, Block, blocks, files, steps
 from tests.support.paths import ROOT
 from tests.support.shell import run_here
+from tests.support.skips import needs_linux
 
 pytest_plugins = ["tests.support.installed"]
 pytestmark = pytest.mark.processes
@@ -140,7 +141,8 @@ def base_port(tmp_path: Path) -> Iterator[int]:
     [pytest.param(one, id=one.name, marks=QUICK_START.get(one.name, ())) for one in WITH_COMMANDS],
 )
 def test_documented_commands_work_in_a_clone(page: Path, tmp_path: Path, base_port: int) -> None:
-    follow_all(page, Reader(tmp_path, base_port, installed=None))
+    """The imitation of macOS has its own programs, as `bin/cluster` would run outside of it."""
+    follow_all(page, Reader(tmp_path, base_port, installed=running_imitation()))
 
 
 @pytest.mark.parametrize("page", INSTALLED, ids=lambda page: page.name)
@@ -151,6 +153,7 @@ def test_documented_commands_work_with_the_installed_package(
     follow_all(page, Reader(tmp_path, base_port, installed=programs))
 
 
+@needs_linux
 def test_the_commands_of_the_readme_work_in_imitated_macos(tmp_path: Path, base_port: int) -> None:
     programs = make_macos_python(tmp_path / "macos")
 

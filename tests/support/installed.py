@@ -2,16 +2,18 @@
 
 import subprocess
 import sys
-import sysconfig
 import venv
 import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from tests.support.paths import ROOT
 
+DEPENDENCIES = Path(msgspec.__file__).parents[1]
+"""The folder of the installed packages, which the imitation of macOS borrows from `.venv`."""
 CLIENT_NEEDS = ("zmq", "pyzmq.libs", "msgspec")
 COMMAND = """#!{python}
 import sys
@@ -46,10 +48,9 @@ def fresh(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     (packages,) = (folder / "lib").glob("python*/site-packages")
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(packages)
-    here = Path(sysconfig.get_path("platlib"))
     for name in CLIENT_NEEDS:
-        if (here / name).exists():
-            (packages / name).symlink_to(here / name)
+        if (DEPENDENCIES / name).exists():
+            (packages / name).symlink_to(DEPENDENCIES / name)
     return folder / "bin" / "python"
 
 
@@ -58,7 +59,7 @@ def complete(fresh: Path) -> Iterator[Path]:
     """The same environment with what the extra needs, and with pytest."""
     (packages,) = (fresh.parent.parent / "lib").glob("python*/site-packages")
     extra = packages / "extra.pth"
-    extra.write_text(sysconfig.get_path("platlib") + "\n")
+    extra.write_text(f"{DEPENDENCIES}\n")
     yield fresh
     extra.unlink()
 

@@ -1,9 +1,12 @@
 """Scripts for fake nodes, and assertions about timeouts and open resources."""
 
 import contextlib
+import os
 import re
 from collections.abc import Callable
 from pathlib import Path
+
+import psutil
 
 from raftcache.client import RequestError
 
@@ -61,10 +64,11 @@ def ends_with(
 
 def what_is_open() -> set[str]:
     """Return this process's descriptors, and its threads as the kernel has them (libzmq's, too)."""
-    found = {f"thread {task.name}" for task in Path("/proc/self/task").iterdir()}
-    for number in list(Path("/proc/self/fd").iterdir()):
-        with contextlib.suppress(FileNotFoundError):  # the listing's own descriptor
-            found.add(f"{number} {number.readlink()}")
+    found = {f"thread {thread.id}" for thread in psutil.Process().threads()}
+    for number in list(Path("/dev/fd").iterdir()):
+        with contextlib.suppress(OSError):  # the listing's own descriptor
+            file = os.fstat(int(number.name))
+            found.add(f"{number} mode {file.st_mode:o} inode {file.st_ino}")
     return found
 
 

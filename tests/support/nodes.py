@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Self
 
 import msgspec
+import psutil
 import zmq
 
 from orchestrator.hosting.processes.ports import reserve_ports
@@ -81,8 +82,8 @@ class Node:
     def pause(self) -> None:
         """Send SIGSTOP, and wait until the process is stopped."""
         self.send(signal.SIGSTOP)
-        pid = self.pid
-        wait_until(lambda: _process_state(pid) == b"T", f"{self.name} is stopped")
+        process = psutil.Process(self.pid)
+        wait_until(lambda: process.status() == psutil.STATUS_STOPPED, f"{self.name} is stopped")
 
     def resume(self) -> None:
         self.send(signal.SIGCONT)
@@ -319,12 +320,6 @@ class Nodes:
 def write_settings(node: Node, **changes: Any) -> None:
     """Write a node's settings file, with some of the values changed."""
     node.settings.write_bytes(msgspec.json.encode({**node.values, **changes}))
-
-
-def _process_state(pid: int) -> bytes:
-    """Return the state letter of a process in Linux."""
-    stat = Path(f"/proc/{pid}/stat").read_bytes()
-    return stat[stat.rindex(b")") + 2 :].split()[0]
 
 
 def let_join(nodes: Nodes) -> None:

@@ -1,5 +1,7 @@
 """A pytest plugin: with ``--no-skips``, a skipped test fails, unless its reason is listed here."""
 
+import sys
+
 import pytest
 
 ALLOWED = {
@@ -9,6 +11,8 @@ ALLOWED = {
     "needs a kernel with": "control groups, time namespaces and TAP devices are optional",
 }
 """What no installation can provide: words in the reason of a skip, and what they are about."""
+
+needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 
 def pytest_addoption(parser):

@@ -1,8 +1,10 @@
 """A page of memory that shows, without a system call, whether the process has forked."""
 
 import mmap
+import os
 import sys
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 _MADV_WIPEONFORK: Final = 18
@@ -17,4 +19,10 @@ def map_fork_page() -> tuple[mmap.mmap, bool]:
         with suppress(OSError):  # before Linux 4.14, and in some sandboxes
             page.madvise(_MADV_WIPEONFORK)
             return page, True
+    # A fork in C does not run this function.
+    os.register_at_fork(after_in_child=partial(_wipe, page))
     return page, False
+
+
+def _wipe(page: mmap.mmap) -> None:
+    page[:] = bytes(len(page))

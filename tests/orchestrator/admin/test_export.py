@@ -19,6 +19,7 @@ from raftcache.client import Client
 from raftcache.status import Status
 from tests.support.paths import ROOT
 from tests.support.shell import BOUND_S, cluster_in, run_here
+from tests.support.skips import needs_linux
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
@@ -230,6 +231,7 @@ def test_force_replaces_only_a_regular_file(local, tmp_path, command):
     assert "socket is not a regular file" in err
 
 
+@needs_linux
 def test_only_a_save_that_reaches_its_destination_counts_as_a_backup(shell, cache, local):
     def status():
         return Status.of(cache.status(shell.remembered()["nodes"][0]["client"]))

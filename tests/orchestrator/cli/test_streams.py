@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.skips import needs_linux
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
 
 BROKEN_PIPE = 141
-needs_dev_full = pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs Linux")
 
 
 def run(
@@ -78,7 +78,7 @@ def test_a_ctrl_c_that_falls_into_a_callback_is_not_lost() -> None:
     assert (done.returncode, done.stdout, done.stderr) == (130, "", "\n")
 
 
-@needs_dev_full
+@needs_linux
 def test_unwritable_output_is_reported_and_exits_74() -> None:
     process = run("check", ">/dev/full", stderr=subprocess.PIPE)
     _, err = process.communicate(timeout=60)
@@ -91,7 +91,7 @@ def test_unwritable_output_is_reported_and_exits_74() -> None:
 
 
 @pytest.mark.parametrize(("words", "unbuffered"), [("schema", ""), ("check --json", "1")])
-@needs_dev_full
+@needs_linux
 def test_write_failure_during_a_command_is_reported_once(words: str, unbuffered: str) -> None:
     process = run(f"{words} >/dev/full", unbuffered=unbuffered, stderr=subprocess.PIPE)
     _, err = process.communicate(timeout=60)
@@ -112,7 +112,7 @@ return 3
 
 
 @pytest.mark.parametrize("full", ["2>/dev/full", ">/dev/full 2>&1", "2>&1 >/dev/null | true"])
-@needs_dev_full
+@needs_linux
 def test_command_completes_although_its_output_is_unwritable(full: str, tmp_path: Path) -> None:
     script = f'"{sys.executable}" -c "$1" "$2" {full}'
     subprocess.run(["sh", "-c", script, "sh", WORKS, tmp_path / "file"], cwd=ROOT, check=False)
@@ -124,7 +124,7 @@ def test_command_completes_although_its_output_is_unwritable(full: str, tmp_path
     ("words", "full", "code"),
     [("check", ">/dev/full 2>&1", 74), ("frobnicate", "2>/dev/full", 64)],
 )
-@needs_dev_full
+@needs_linux
 def test_exit_codes_are_the_same_when_stderr_is_full(words: str, full: str, code: int) -> None:
     assert run(words, full).wait(timeout=60) == code
 

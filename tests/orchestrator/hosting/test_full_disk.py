@@ -11,6 +11,7 @@ from supervisor import loggers
 from orchestrator import files
 from orchestrator.files import DiskFull, replace_file
 from orchestrator.hosting.supervision.supervisord import LogFile
+from tests.support.skips import needs_linux
 
 
 class Disk:
@@ -84,6 +85,7 @@ def test_a_log_that_could_not_be_made_is_made_later(tmp_path: Path) -> None:
     file.close()
 
 
+@needs_linux  # macOS can't promise the space to overwrite a file
 def test_a_file_is_replaced_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     disk, path = Disk(), tmp_path / "file.json"
     replace_file(path, b"the first")
@@ -102,7 +104,7 @@ def test_a_file_that_would_have_to_grow_on_a_full_disk_stays_as_it_is(
     disk, path = Disk(), tmp_path / "file.json"
     replace_file(path, b"the first")
     monkeypatch.setattr(files._NewFiles, "create", disk.guard(files._NewFiles.create))
-    monkeypatch.setattr(files.os, "posix_fallocate", disk.guard(os.posix_fallocate))
+    monkeypatch.setattr(files, "reserve_space", disk.guard(files.reserve_space))
     disk.is_full = True
     with pytest.raises(DiskFull, match="the disk is full"):
         replace_file(path, b"the second")

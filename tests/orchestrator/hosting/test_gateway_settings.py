@@ -14,6 +14,7 @@ from orchestrator.hosting.folder.state import ClusterState, new_state
 from orchestrator.hosting.lifecycle.start import _require_usable_addresses
 from orchestrator.hosting.supervision import gateway
 from raftcache.gateway.settings import Report, Settings, SettingsError, read_settings
+from tests.support.skips import needs_linux
 
 SPEC = Spec(gateway_host="127.0.0.1", gateway_port=7480)
 
@@ -245,6 +246,7 @@ def test_certificates_are_compared_by_their_absolute_paths(paths: Paths) -> None
     assert compared["gateway.tls.key"] == "/etc/a.key"
 
 
+@needs_linux  # macOS has only one loopback address
 def test_a_taken_address_of_another_interface_is_refused_before_a_restart(paths: Paths) -> None:
     state = state_of(SPEC)
     with socket.create_server(("127.0.0.2", 0)) as taken:

@@ -35,7 +35,9 @@ from orchestrator.hosting.processes.process import (
 )
 from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.common.process.environment import RUN_ID_VARIABLE
+from raftcache.common.system.process_details import python_showing
 from raftcache.common.system.process_state import Process, identify, is_alive, sample, send
+from tests.support.skips import needs_linux
 
 RUN_ID = f"run-{os.getpid()}-of-this-module"  # tests run in several processes
 
@@ -43,7 +45,7 @@ RUN_ID = f"run-{os.getpid()}-of-this-module"  # tests run in several processes
 @pytest.fixture
 def child() -> Iterator["subprocess.Popen[bytes]"]:
     process = subprocess.Popen(
-        [sys.executable, "-S", "-c", "print(1, flush=True); input()"],
+        [*python_showing({RUN_ID_VARIABLE: RUN_ID}), "-S", "-c", "print(1, flush=True); input()"],
         env={**os.environ, RUN_ID_VARIABLE: RUN_ID},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -134,7 +136,7 @@ ctypes.CDLL(None).pthread_exit(None)
 """
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+@needs_linux
 def test_a_process_of_which_one_thread_still_runs_is_not_gone() -> None:
     """A killed node keeps its ports while one of its threads waits for the disk."""
     with subprocess.Popen(

@@ -16,6 +16,7 @@ from raftcache.client.recipes import Lock, cached
 from raftcache.client.recipes.outages import outage_of
 from tests.support.clients import Blocking, connected
 from tests.support.memory_node import serving
+from tests.support.skips import needs_linux
 
 from .forking import fork_in_c, in_child
 
@@ -197,6 +198,9 @@ def test_locks_that_another_thread_holds_during_the_fork_do_not_block_the_child(
                 is_over.set()
 
 
+@pytest.mark.parametrize(
+    "fork", [os.fork, pytest.param(fork_in_c, marks=needs_linux)], ids=["python", "c"]
+)
 def test_a_child_with_the_pid_of_its_ancestor_has_its_own_session(store, fork, monkeypatch):
     """A server that became a daemon starts workers for weeks, and pids are used again."""
     monkeypatch.setattr(forks, "getpid", partial(int, os.getpid()))
@@ -239,6 +243,7 @@ def test_the_parents_watch_continues_when_the_child_closes_it(store, fork):
         assert watch.next(60).value == b"v"
 
 
+@needs_linux
 def test_the_parents_event_loop_keeps_its_readers_when_the_child_closes_them(store, fork):
     """The garbage collector does so in the child, when it ends the calls of the parent."""
     with serving(store) as nodes, connected("async", *nodes) as client:

@@ -2,7 +2,6 @@
 
 import os
 import subprocess
-import sys
 
 import psutil
 import pytest
@@ -11,6 +10,7 @@ from raftcache.common.formats.incidents import OUT_OF_MEMORY, last_memory_kills,
 from raftcache.common.system.memory import OutOfMemoryKills, memory_limit
 from raftcache.settings import GIB
 from tests.support.host_memory import count_kills, imitate_container, imitate_host
+from tests.support.skips import needs_linux
 from tests.support.waiting import wait_until
 
 V2 = {
@@ -78,7 +78,7 @@ def test_each_new_kill_explains_one_death(monkeypatch, tmp_path, files, counter)
     assert [kills.explains_sigkill() for _ in range(3)] == [True, True, False]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+@needs_linux
 def test_a_kill_is_remembered_only_while_a_child_is_dying(monkeypatch, tmp_path):
     imitate_container(monkeypatch, tmp_path, 512)
     kills = OutOfMemoryKills()

@@ -14,11 +14,16 @@ import pytest
 from orchestrator.hosting.processes.ports import is_free
 from orchestrator.hosting.processes.runs import PID_FILE, check_listener
 from raftcache.common.system import disk, tcp_state
+from raftcache.common.system.fork_page import map_fork_page
 from raftcache.common.system.host import kernel_boot_id
 from raftcache.common.system.process_details import all_pids, python_showing
 from raftcache.common.system.process_state import Process, identify, send
 from raftcache.common.system.working_folders import Folder, folder_mark, folder_of
+from tests.raftcache.client.forking import in_child
 from tests.support.macos.imitation import F_FULLFSYNC, ConnectionInfo, failure
+from tests.support.skips import needs_linux
+
+pytestmark = needs_linux
 
 
 @pytest.fixture(autouse=True)
@@ -118,3 +123,14 @@ def test_no_reply_counts_as_sent_after_a_reset():
 
     assert tcp_state.unsent_in_kernel(connection) == sys.maxsize
     assert tcp_state.has_ended(connection)
+
+
+def test_a_fork_in_python_wipes_the_fork_page_of_the_child():
+    page, is_certain = map_fork_page()
+    page[0] = 1
+
+    def check():
+        assert page[0] == 0
+
+    in_child(os.fork, check)
+    assert (page[0], is_certain) == (1, False)

@@ -12,8 +12,10 @@ from raftcache.common.system.tcp_keepalive import SILENCE_SECONDS
 from raftcache.gateway.http.listener import listen
 from raftcache.transport.peer_sockets import PeerSockets
 from tests.support.nowhere import NOWHERE
+from tests.support.skips import needs_linux
 
 
+@needs_linux
 def test_accepted_http_connections_are_probed_and_may_leave_data_unread():
     with listen("127.0.0.1", 0) as listener:
         listener.listen()

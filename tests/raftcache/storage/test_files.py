@@ -1,6 +1,7 @@
 """The file calls: short reads and writes are completed, and every implementation does the same."""
 
 import os
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
@@ -100,7 +101,7 @@ CALLS = (
     *["create", "open", "remove", "rename", "close"],
     *["write", "read"] * 4,
     "size",
-    "allocate",
+    *(["allocate"] if sys.platform == "linux" else []),  # On macOS, it does nothing.
 )
 
 

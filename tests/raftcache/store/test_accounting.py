@@ -19,6 +19,7 @@ from raftcache.store.model.commands import (
     SetExpiring,
     SetWithOptions,
 )
+from tests.support.skips import needs_linux
 
 from .snapshots import assert_same, at, restored, slices_of
 
@@ -62,7 +63,7 @@ print((resident() - begun) / machine.data_bytes)
 
 
 @pytest.mark.processes
-@pytest.mark.skipif(not Path("/proc/self/statm").exists(), reason="needs Linux")
+@needs_linux
 @pytest.mark.parametrize(
     ("count", "size", "timed", "sessions"),
     [

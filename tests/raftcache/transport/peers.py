@@ -61,7 +61,7 @@ def arrives(clock: Clock, peer: PeerSockets, send: Callable[[str, bytes], object
 
 
 def count_descriptors() -> int:
-    return len(list(Path("/proc/self/fd").iterdir()))
+    return len(list(Path("/dev/fd").iterdir()))
 
 
 def endpoint_of(peers: PeerSockets) -> str:

@@ -2,13 +2,13 @@
 
 import select
 import socket
-import sys
 
 import pytest
 
 from raftcache.common.system.overflow_socket import OverflowSocket
+from tests.support.skips import needs_linux
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+pytestmark = needs_linux
 
 
 def is_ended(connection):

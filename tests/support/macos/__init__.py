@@ -1,6 +1,7 @@
 """A Python that imitates macOS on Linux. It finds missing calls, but its kernel is still Linux."""
 
 import shutil
+import sys
 import sysconfig
 import venv
 from pathlib import Path
@@ -22,4 +23,12 @@ def make_macos_python(folder: Path) -> Path:
     command = programs / "raftcache"
     command.write_text(f'#!/bin/sh\nexec "{programs}/python" -P -m orchestrator.cli "$@"\n')
     command.chmod(0o755)
+    for name in ("ruff", "mypy", "lint-imports"):  # Their results are the same on every system.
+        (programs / name).unlink(missing_ok=True)
+        (programs / name).symlink_to(Path(sys.executable).with_name(name))
     return programs
+
+
+def running_imitation() -> Path | None:
+    """Return the folder of the imitation's programs if this process runs in it."""
+    return Path(sys.executable).parent if "macos_imitation" in sys.modules else None

@@ -7,6 +7,7 @@ is stricter: macOS hides the environment only of restricted programs.
 import ctypes
 import errno
 import fcntl
+import importlib
 import os
 import resource
 import select
@@ -48,9 +49,10 @@ F_FULLFSYNC = 51
 LOCAL_PEERPID = (0, 2)
 TCP_CONNECTION_INFO = (socket.IPPROTO_TCP, 0x106)
 
-LINUX_PEERCRED = (socket.SOL_SOCKET, socket.SO_PEERCRED)
-LINUX_TCP_INFO = (socket.IPPROTO_TCP, socket.TCP_INFO)
-LINUX_POLLRDHUP = select.POLLRDHUP
+# As numbers, because this module is also imported where the names are missing.
+LINUX_PEERCRED = (socket.SOL_SOCKET, 17)
+LINUX_TCP_INFO = (socket.IPPROTO_TCP, 11)
+LINUX_POLLRDHUP = 0x2000
 LINUX_UNSENT = 0x894B
 LINUX_CLOSED = 7
 linux_ioctl = fcntl.ioctl
@@ -71,6 +73,9 @@ class ConnectionInfo(ctypes.Structure):
 
 def install():
     if sys.platform == "darwin":  # Python may read a .pth file twice.
+        return
+    # mypy was compiled without its code for other systems. pyproject.toml sets what it checks for.
+    if sys.orig_argv[1:3] == ["-m", "mypy"]:
         return
     sysconfig.get_config_vars()  # The name of its data file contains the platform.
     for module, names in MISSING.items():
@@ -107,6 +112,9 @@ def failure(number):
 
 
 def imitate_clocks():
+    # time-machine patches the function that it finds on import, and crashes unless that is in C.
+    importlib.import_module("_time_machine")
+
     @replaces(time, "clock_gettime")
     def read_clock(original, clock):
         """Unlike ``time.monotonic``, CLOCK_MONOTONIC includes the time that a Mac has slept."""

@@ -16,9 +16,10 @@ from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.common.system.process_state import identify, is_alive, send
 from tests.support.lua import needs_lua
 from tests.support.macos import make_macos_python
+from tests.support.skips import needs_linux
 from tests.support.waiting import BOUND_S, wait_until
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, needs_linux]
 
 CLUSTER = """
 nodes: 1

@@ -107,7 +107,7 @@ def test_without_a_cluster_file_the_defaults_apply(here, capsys):
         (["compose", "--round-trip", "1m"], 64, "use up to 10s"),
         (["compose", "--round-trip", "50"], 64, "50 of what?"),
         (["compose", "--output", "cluster.yaml"], 78, "cluster.yaml"),
-        (["compose", "--output", "/proc/files"], 78, "/proc/files"),
+        (["compose", "--output", "/dev/null/files"], 78, "/dev/null/files"),
     ],
 )
 def test_invalid_arguments_are_reported(arguments, code, message, capsys):

@@ -19,6 +19,7 @@ from raftcache.gateway.settings import NodeAddress
 from tests.raftcache.gateway.fake_command import BEARER, command_calls, routes
 from tests.support.fake_node import FakeNode
 from tests.support.gateway import Running, Store
+from tests.support.skips import needs_linux
 from tests.support.waiting import wait_until
 
 COMMAND = "/api/v1/command"
@@ -214,6 +215,7 @@ def test_the_state_of_a_process_is_that_of_the_kernel():
     assert process_state(process.pid).state == "ended"
 
 
+@needs_linux  # elsewhere, psutil does not show that a process has begun to exit
 def test_a_process_has_ended_as_soon_as_its_connections_are_closed():
     """Followers notice the closed connections, so the process must not be shown as running."""
     for _ in range(50):

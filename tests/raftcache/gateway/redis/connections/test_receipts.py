@@ -40,5 +40,8 @@ def test_one_buffered_byte_delays_the_receipt(layer):
         full.buffered = 0
         assert await asyncio.wait_for(delivered, BOUND_S)
 
-    with socket.socket() as connection:
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()) as connection,
+    ):
         asyncio.run(main(connection))
