@@ -42,6 +42,7 @@ from .leadership.leader_changes import LeadershipObserver
 from .leadership.raft_timers import RaftTimers
 from .leadership.read_lease import LeasePolicy, LeaseSetup
 from .leadership.readiness import ReadinessTracker
+from .leadership.replay import ReplayWatch
 from .leadership.transfer import Transfers
 from .live_events import LiveEvents, LiveTopic
 from .log_thresholds import LogThresholds
@@ -219,6 +220,7 @@ class Server(NodeContext):
         maintenance = self.maintenance
         self.scheduler.actions |= {
             Task.DISK: self.disk.on_tick,
+            Task.REPLAY: ReplayWatch(self).on_tick,
             Task.TICK: self._timers.on_tick,
             Task.CLOCK: maintenance.expiry.on_tick,
             Task.MAINTENANCE: self._maintain,

@@ -97,7 +97,8 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=Fal
     to identify late responses. ``needs_snapshot``: the sender has lost its state up to this index;
     0: it has not. ``fit_to_lead``: the sender's disk has space and is fast. ``room_bytes``: how
     many more bytes of commands the sender accepts at the moment. ``is_disk_short``: as a leader, it
-    would refuse to store values, because its next snapshot does not fit.
+    would refuse to store values, because its next snapshot does not fit. ``is_replaying``: it is
+    far behind in applying its log.
     """
 
     source: ServerId
@@ -113,6 +114,7 @@ class AppendEntriesResponse(msgspec.Struct, frozen=True, array_like=True, gc=Fal
     fit_to_lead: bool = True
     room_bytes: int = ROOM_BYTES_MAX
     is_disk_short: bool = False
+    is_replaying: bool = False
 
 
 class InstallSnapshot(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):
