@@ -127,6 +127,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """How many clients hold back the writes of others; see ``script_clients``."""
     transaction_clients: int = 0
     """How many clients run large transactions; see ``transaction_clients``."""
+    reserve_clients: int = 0
+    """How many clients use the reserves above a changing limit; see ``reserve_clients``."""
     heavy_writers: int = 0
     """How many clients write large values without a pause; see ``clients``."""
     think_us: tuple[int, int] = (0, 20_000)
