@@ -293,6 +293,13 @@ PROFILES: Final[dict[str, Draw]] = {
             "none", "none", "volatile-lru", "allkeys-lru", "volatile-lfu", "allkeys-lfu"
         ),
     ),
+    "reserves": _variant(
+        draw_leader_changes,
+        clients=0,
+        reserve_clients=8,
+        cache_bytes=12_000,
+        eviction=one_of("none", "allkeys-lru"),
+    ),
     "edits": _variant(
         draw_sessions,
         clients=0,
