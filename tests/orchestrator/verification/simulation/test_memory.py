@@ -25,9 +25,9 @@ CHANGES = {
 """The settings with which a bug is found sooner."""
 
 
-def options_for(message):
+def options_for(message, **changes):
     quick = {"nodes": 1, "faults": [], "eviction": "none", "snapshot_log_bytes": NEVER_BYTES}
-    return run.RunOptions(profile="reserves", changes=quick | CHANGES.get(message, {}))
+    return run.RunOptions(profile="reserves", changes=quick | CHANGES.get(message, {}) | changes)
 
 
 def edit(target, old, new):
@@ -77,7 +77,7 @@ def test_each_check_notices_its_bug(message):
         failed = next((one for one in outcomes if message in (one.failure or "")), None)
 
     assert failed is not None
-    run_and_check(failed.seed, options)
+    run_and_check(failed.seed, options_for(message, events=failed.events + 1))
 
 
 def test_the_checks_do_not_change_a_run(monkeypatch):
