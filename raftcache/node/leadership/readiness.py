@@ -46,6 +46,9 @@ class ReadinessTracker:
         if state.leader_id is None:
             return False
         if self._has_applied(self._leader_commit):
+            # This counts as a round, or the next commit would make a ready node seem behind.
+            self._term, self._ticks = state.current_term, 0
+            self._goal = self._reached = self._leader_commit
             return True
         # A node that installs a snapshot has lost what it had applied.
         is_of_this_term = self._term == state.current_term
