@@ -14,6 +14,7 @@ from .scripts import run_benchmark
 def test_workers_in_two_processes_are_compared_with_a_commit():
     quick = ("--seconds", "0.3", "--rounds", "1", "--workers", "9")
 
-    _, row = run_benchmark("work_queue", "HEAD", *quick).stdout.splitlines()
+    title, ratios, _, _ = run_benchmark("work_queue", "HEAD", *quick).stdout.splitlines()
 
-    assert re.match(r"queue, 9 +(\d+\.\d+ \[\d+\.\d+-\d+\.\d+\] +){2}", row)
+    assert title.startswith("queue, 9 ")
+    assert re.match(r"  ratio to \w+ +(\d+\.\d+ \[\d+\.\d+-\d+\.\d+\] *){2}", ratios)
