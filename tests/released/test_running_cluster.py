@@ -42,7 +42,8 @@ def shell(release, yaml, tmp_path, monkeypatch):
     """Start a cluster with a release, then replace its source with the current one."""
     check_out(release, tmp_path)
     # Right after a release, both sources are equal. A further file gives the nodes another build.
-    (tmp_path / "raftcache/before_upgrade.py").touch()
+    if release == SUPPORTED_RELEASES[-1]:
+        (tmp_path / "raftcache/before_upgrade.py").touch()
     shell = Shell(tmp_path, yaml, root=tmp_path)
     code, out, err = shell("up")
     try:
