@@ -94,7 +94,7 @@ def test_check_only_warns_and_names_sizes_that_fit(limit_to, mib):
         ("hosts: [a, b, c]\ncache: {max_bytes: 1TiB}", False),
     ],
 )
-def test_what_counts_at_the_limit(limit_to, text, warns):
+def test_check_warns_only_if_local_processes_exceed_the_memory_limit(limit_to, text, warns):
     limit_to(-(-cluster_need(Spec()) // MIB))
     FILE.write_text(text)
 
