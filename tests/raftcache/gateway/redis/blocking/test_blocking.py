@@ -9,6 +9,7 @@ import threading
 from contextlib import ExitStack
 from types import SimpleNamespace
 
+import psutil
 import pytest
 
 from raftcache import Client
@@ -314,14 +315,24 @@ def test_a_pipeline_keeps_its_order_around_waits(gateway, real_redis):
     compare(gateway, real_redis, scenario)
 
 
+def is_connected_to(address):
+    """Return whether the kernel still regards a client of the gateway's thread as connected."""
+    return any(
+        connection.raddr == address and connection.status == psutil.CONN_ESTABLISHED
+        for connection in psutil.Process().net_connections("tcp4")
+    )
+
+
 @pytest.mark.parametrize(
     "behind", [b"", command("SET", "x", bytes(MIB)) * 2], ids=["alone", "full"]
 )
 def test_nothing_is_popped_for_a_client_that_has_left(gateway, wire, behind):
     with gateway.wire() as waiter:
         block(waiter, "BLMOVE b c LEFT LEFT 0", wire)
-        waiter.socket.setblocking(False)
-        waiter.socket.send(behind[: MIB + 50_000])
+        waiter.send(behind[: MIB + 50_000])
+        address = waiter.socket.getsockname()
+    # TCP delivers the close only after all the data that was sent before it.
+    wait_until(lambda: not is_connected_to(address))
     wait_until(lambda: behind or not blocked_clients(wire))
     wire.ask("RPUSH", "b", 1)
     wait_until(lambda: not blocked_clients(wire))
