@@ -154,6 +154,29 @@ def test_a_redis_port_that_opens_after_the_update_runs_scripts_on_the_old_nodes(
     assert pids_without_gateway(shell) == before
 
 
+@pytest.mark.parametrize("release", ["0.6.0"])
+@pytest.mark.parametrize("yaml", ["base_port: auto\nnodes: 1\n"], ids=["one node"])
+def test_a_new_setting_is_refused_while_another_installation_starts_the_nodes(shell, yaml):
+    other_build = shell.folder / "raftcache/other_build.py"
+    other_build.touch()
+    settings = shell.folder / ".cluster/run/n1.json"
+    (shell.folder / "cluster.yaml").write_text(yaml + JOB_DATABASE)
+    succeed("up")  # The release knows this setting.
+    before = shell.pids(), settings.read_text()
+    (shell.folder / "cluster.yaml").write_text(yaml + "storage: {quick_start: true}\n")
+
+    for command in ("up", "restart --rolling"):
+        code, _, error = shell(*command.split())
+        assert code == 78, command
+        assert "storage.quick_start" in error
+        assert "bin/cluster down && bin/cluster up" in error
+    assert (shell.pids(), settings.read_text()) == before
+
+    other_build.unlink()
+    succeed("restart --rolling")
+    assert "quick_start" in settings.read_text()
+
+
 def run_script(shell):
     with Wire(int(shell.remembered()["redis"].rpartition(":")[2])) as wire:
         return wire.ask("EVAL", "return redis.call('rpush', 'jobs', 1)", 0)

@@ -10,7 +10,7 @@ from raftcache.common.build import build_in
 from raftcache.common.system.process_state import is_alive
 from raftcache.common.text.program import PROGRAM
 from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
-from raftcache.settings import LIVE_SETTINGS, shared_values
+from raftcache.settings import DEFAULTS, LIVE_SETTINGS, shared_values
 
 from ...admin.observe.view import ClusterView
 from ...errors import BadConfiguration
@@ -100,15 +100,8 @@ def compare(
     elif served.state == "ready" or served.build:
         found.append(_difference(GATEWAY, served.build, build, served.settings, wanted))
     command = up_command(state)
-    package = None if state.supervisor is None else Supervisor(paths).package(state.supervisor)
-    if (
-        package is not None
-        and any(difference.build for difference in found)
-        and build_in(package) != build
-    ):
-        # supervisord takes the code from another installation than this command.
-        command = full_restart(state)
-    elif _unsupported_nodes(view):
+    has_other_builds = any(difference.build for difference in found)
+    if (has_other_builds and _starts_other_build(paths, state)) or _unsupported_nodes(view):
         command = full_restart(state)
     elif needs_restart:
         command = restart_of_nodes(state)
@@ -120,6 +113,12 @@ def compare(
         [msgspec.structs.replace(difference, command=command) for difference in outdated],
         problem,
     )
+
+
+def _starts_other_build(paths: Paths, state: ClusterState) -> bool:
+    """Return whether supervisord takes the code from an installation with another build."""
+    package = None if state.supervisor is None else Supervisor(paths).package(state.supervisor)
+    return package is not None and build_in(package) != build_in()
 
 
 def up_command(state: ClusterState) -> str:
@@ -191,6 +190,25 @@ def require_supported_nodes(state: ClusterState, view: ClusterView) -> None:
         raise BadConfiguration(
             f"nothing was changed, because {nodes}; {UPGRADE_PATH}",
             hint=f"upgrade all nodes at once:  {full_restart(state)}",
+        )
+
+
+def require_known_settings(
+    paths: Paths, state: ClusterState, spec: Spec, in_force: SettingsByProcess
+) -> None:
+    """Check that the nodes can start again with these settings. They refuse an unknown setting.
+
+    Raises:
+        BadConfiguration: a running node lacks a setting, and a restart would not upgrade it.
+    """
+    defaults = settings_as_text(shared_values(DEFAULTS))
+    wanted = _changes(defaults, settings_as_text(shared_values(spec)))
+    nodes = [settings for name, settings in in_force.items() if settings and name != GATEWAY]
+    unknown = [name for name in wanted if any(name not in settings for settings in nodes)]
+    if unknown and _starts_other_build(paths, state):
+        raise BadConfiguration(
+            f"{', '.join(unknown)}: unknown to the older installation that starts the nodes",
+            hint=f"start them from this installation:  {full_restart(state)}",
         )
 
 
