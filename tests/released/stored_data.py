@@ -278,6 +278,7 @@ def record_data(target: Path) -> None:
                         _write_items(cache, target / ITEMS[name], collections=collections)
                 finally:
                     succeed("down")  # before the client ends its session
+            _replace_own_path(Path(".cluster/cluster.json"))
             _pack(Path(".cluster"), name, target)
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         _record_standalone(Path(folder), target)
@@ -356,6 +357,12 @@ def _record_standalone(folder: Path, target: Path) -> None:
 
 def _write_items(cache: Client, path: Path, **more: dict) -> None:
     path.write_text(json.dumps(describe_items(cache) | more) + "\n")
+
+
+def _replace_own_path(cluster_json: Path) -> None:
+    """Make a state folder look as if it had been moved here from another host."""
+    state = json.loads(cluster_json.read_text()) | {"folder": "/recorded/.cluster"}
+    cluster_json.write_text(json.dumps(state, indent=2) + "\n")
 
 
 def _pack(folder: Path, name: str, target: Path) -> None:
