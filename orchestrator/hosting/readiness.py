@@ -8,6 +8,7 @@ from typing import NamedTuple
 from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.diagnosis import Diagnosis
 
+from ..admin.access import WAIT_ASK_SECONDS
 from ..admin.observe.start_progress import StartProgress
 from ..admin.observe.view import ClusterView
 from ..errors import EXIT_CONFIGURATION, OrchestratorError, RefusedToStart, TryAgain, Unfinished
@@ -66,7 +67,9 @@ def await_ready(
     ready_s: float | None = None
     with closing(prober_of(paths, state)) as prober:
         while True:
-            view = observe(paths, state, prober, 0.1)
+            # The time for an answer grows, so that a slow node does not count as silent for ever.
+            ask_seconds = max(WAIT_ASK_SECONDS, POLL_SHARE * (time.monotonic() - began))
+            view = observe(paths, state, prober, ask_seconds)
             diagnosis = view.diagnose()
             missing = diagnosis.missing_majority()
             awaited = _awaited(view, diagnosis)

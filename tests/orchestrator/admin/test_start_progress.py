@@ -206,6 +206,25 @@ def test_other_nodes_may_hear_of_the_leader_a_little_later(
     assert found is (early if stays_behind else late)
 
 
+def test_a_node_that_answers_slowly_counts_as_ready(tmp_path, monkeypatch):
+    ready = view_of(node("n1", role="leader"))
+    silent = view_of(node("n1", state="silent", status=None))
+    waits = []
+
+    def observe(paths, state, prober, seconds):
+        waits.append(seconds)
+        assert sum(waits) < 60
+        return ready if seconds >= 0.5 else silent
+
+    clock = SimpleNamespace(monotonic=lambda: sum(waits), sleep=waits.append)
+    monkeypatch.setattr(readiness, "time", clock)
+    monkeypatch.setattr(readiness, "observe", observe)
+    monkeypatch.setattr(readiness, "prober_of", lambda *_: Prober({}))
+    paths = Paths(tmp_path / "cluster.yaml", tmp_path)
+
+    assert readiness.await_ready(paths, None, seconds=3600, names=["n1"]) is ready
+
+
 def await_with_lost_files(folder, monkeypatch, lost, names):
     alarms = dict.fromkeys(lost, (log_deleted(["identity"], ""),))
     nodes = [
