@@ -26,6 +26,11 @@ STATIC = {
 PYTEST = (sys.executable, "-I", "-m", "pytest")
 WITH_CLEANUP = (sys.executable, "-I", "-m", "tests.support.leftovers")
 PYTEST_FOUND_NOTHING = 5
+PROCESSORS = os.cpu_count() or 1
+FEW_WORKERS = min(PROCESSORS, 4)
+"""Each worker collects all tests, which is a large part of a short run."""
+MANY_WORKERS = PROCESSORS + 2
+"""Tests with real nodes spend much time waiting."""
 
 Checks: TypeAlias = "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]"
 """The running checks by name, each with the file for its output."""
@@ -41,17 +46,15 @@ class Mode(NamedTuple):
     """How many seeds and examples they try (tests/support/effort.py)."""
     static: tuple[str, ...]
     """Which checks of `STATIC` run."""
-    extra_workers: int
-    """Processes beyond one for each processor. Tests with real nodes spend much time waiting."""
+    workers: int
+    """How many processes run the tests."""
 
 
 MODES = {
-    # Without a cache, mypy takes too long for the quick checks.
-    "quick": Mode("the quick checks", "quick", "quick", ("format", "lint", "layers"), 0),
-    "default": Mode("the checks before a commit", "default", "quick", tuple(STATIC), 2),
-    "remaining": Mode("the remaining tests", "remaining", "usual", (), 2),
-    "all": Mode("all checks", "all", "usual", tuple(STATIC), 2),
-    "full": Mode("all checks with more seeds", "all", "full", tuple(STATIC), 2),
+    "default": Mode("the checks before a commit", "default", "quick", tuple(STATIC), FEW_WORKERS),
+    "remaining": Mode("the remaining tests", "remaining", "usual", (), MANY_WORKERS),
+    "all": Mode("all checks", "all", "usual", tuple(STATIC), MANY_WORKERS),
+    "full": Mode("all checks with more seeds", "all", "full", tuple(STATIC), MANY_WORKERS),
 }
 
 
@@ -84,8 +87,8 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(
         prog="bin/test",
         description="Check formatting, lint, types and import layers, and run the tests.\n"
-        "Without options it takes about four minutes: it leaves out slow tests, and starts\n"
-        "real processes only for a few tests of each feature.",
+        "Without options it takes about two minutes: it runs a test of each feature with\n"
+        "real processes, the tests that notice the seeded bugs, and cheap unit tests.",
         epilog="Anything else is passed on to pytest, which then runs alone:\n"
         "  bin/test tests/raftcache/raft -k election",
         formatter_class=argparse.RawDescriptionHelpFormatter,
@@ -93,12 +96,14 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     )
     mode = parser.add_mutually_exclusive_group()
     for name, text in (
-        ("quick", "no types, one real cluster, and a fifth of the cases of each test"),
         ("all", "all tests; tests/install.sh installs the programs that some of them need"),
         ("remaining", "only the tests that plain bin/test leaves out"),
         ("full", "all tests, with 50 times as many seeds and examples"),
     ):
         mode.add_argument(f"--{name}", action="store_const", dest="mode", const=name, help=text)
+    mode.add_argument(
+        "--quick", action="store_const", dest="mode", const="default", help="the same as no option"
+    )
     parser.set_defaults(mode="default")
     mode.add_argument(
         "--completeness",
@@ -180,10 +185,9 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
     mode = MODES[options.mode]
     if for_pytest and options.mode == "default":
         mode = MODES["all"]  # named tests run with their usual seeds
-    workers = (os.cpu_count() or 1) + mode.extra_workers
     # tests/support/durations.py makes the groups and orders them. xdist would hand the test that
     # ended a worker to the next one, so workers are not restarted.
-    parallel = ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder"]
+    parallel = ["-n", str(mode.workers), "--dist", "loadgroup", "--no-loadscope-reorder"]
     selected = for_pytest or ["-q", *parallel, "--max-worker-restart=0"]
     arguments = [*selected, *(options.flags or ())]
     if mode.selection != "all":
@@ -196,18 +200,20 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
     # Otherwise each worker would compile all tests again in each run.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     if not for_pytest:
-        compile_tests(environment)
+        compile_tests(mode.selection, environment)
     code = wait(call([*WITH_CLEANUP, *PYTEST, *arguments], environment=environment))
     if code == PYTEST_FOUND_NOTHING:
         return ["tests (none was found)"]
     return ["tests"] if code else []
 
 
-def compile_tests(environment: dict[str, str]) -> None:
+def compile_tests(selection: str, environment: dict[str, str]) -> None:
     """In a new clone, let one process compile the tests, so that not each worker does it."""
-    if not any(ROOT.glob("tests/__pycache__/test_tidy.*.pyc")):
+    typical_folder = "tests/docs" if selection == "default" else "tests/system/jobs"
+    if not any(ROOT.glob(f"{typical_folder}/__pycache__/test_*.pyc")):
+        collect = [*PYTEST, "--collect-only", "-qq", f"--selection={selection}"]
         with tempfile.TemporaryFile() as output:  # the workers report the errors
-            wait(call([*PYTEST, "--collect-only", "-qq"], output=output, environment=environment))
+            wait(call(collect, output=output, environment=environment))
 
 
 def call(

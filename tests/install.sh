@@ -151,3 +151,5 @@ for part in ${*:-$PARTS}; do
     echo "tests/install.sh: $part"
     retry install_part
 done
+# Some tests start programs that can't write bytecode. Like pip, ignore files that do not compile.
+.venv/bin/python -W ignore -m compileall -qq .venv/lib || true

@@ -34,7 +34,6 @@ def run(python: Path, *arguments: str, cwd: Path) -> "subprocess.CompletedProces
     )
 
 
-@pytest.mark.feature("package")
 def test_the_client_is_imported_without_the_extra(fresh: Path, tmp_path: Path) -> None:
     program = """
 import importlib.util, sys

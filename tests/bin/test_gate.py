@@ -9,6 +9,7 @@ from collections import Counter
 import pytest
 
 from bin import gate
+from tests.support import selection
 from tests.support.paths import ROOT
 from tests.support.waiting import BOUND_S
 
@@ -92,6 +93,7 @@ PASSING_STEPS = {
 
 def run_suite(folder, files, *options):
     for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
     plugins = ("-p", "tests.support.skips", "-p", "tests.support.durations")
     command = [
@@ -108,19 +110,44 @@ def run_suite(folder, files, *options):
     )
 
 
-def collect(folder, *options):
+def collect(folder, *options, file="tests/test_a.py", text=MARKED):
     plugins = ("-p", "tests.support.selection", "-p", "tests.support.shuffle")
-    done = run_suite(folder, {"test_a.py": MARKED}, *plugins, "--collect-only", "-q", *options)
+    done = run_suite(folder, {file: text}, *plugins, "--collect-only", "-q", *options)
     assert done.returncode == 0, done.stdout + done.stderr
     return re.findall(r"::test_(\w+)\[(\d)\]", done.stdout)
 
 
-def test_the_two_runs_of_ci_have_every_test_once(tmp_path):
-    default = collect(tmp_path, "--selection=default")
-    remaining = collect(tmp_path, "--selection=remaining", "--shuffle=1")
+@pytest.mark.parametrize(
+    ("file", "expected"),
+    [
+        ("tests/test_a.py", {"short": 6, "sampled": 2, "feature": 6}),
+        ("tests/other/test_a.py", {"feature": 6}),
+    ],
+)
+def test_the_two_runs_of_ci_have_every_test_once(tmp_path, file, expected):
+    default = collect(tmp_path, "--selection=default", file=file)
+    remaining = collect(tmp_path, "--selection=remaining", "--shuffle=1", file=file)
 
-    assert Counter(name for name, _case in default) == {"short": 6, "sampled": 2, "feature": 6}
-    assert sorted(default + remaining) == sorted(collect(tmp_path))
+    assert Counter(name for name, _case in default) == expected
+    assert sorted(default + remaining) == sorted(collect(tmp_path, file=file))
+
+
+def test_the_default_run_has_the_test_of_a_seeded_bug_and_imports_no_needless_file(tmp_path):
+    file, name = min(selection.bug_tests()).split("::")
+    text = f"import pytest\n@pytest.mark.parametrize('case', [0])\ndef {name}(case): pass"
+    (tmp_path / "test_needless.py").write_text("raise ImportError")
+
+    default = collect(tmp_path, "--selection=default", file=file, text=text)
+
+    assert default == [(name.removeprefix("test_"), "0")]
+
+
+def test_every_pattern_of_the_unit_tests_matches_a_file():
+    assert [pattern for pattern in selection.UNIT_TESTS if not any(ROOT.glob(pattern))] == []
+
+
+def test_quick_is_an_alias_of_the_default_run():
+    assert gate.parse(["--quick"]) == gate.parse([])
 
 
 def test_only_files_with_tests_of_completeness_are_collected_for_them():

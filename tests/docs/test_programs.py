@@ -88,7 +88,6 @@ def test_req_client_does_not_call_a_write_refused_after_an_unknown_attempt(req_c
         req_client["cache"].write({"op": "incr", "key": "n"})
 
 
-@pytest.mark.smoke
 @pytest.mark.feature("quick start")
 def test_readme_program_runs(raft_cluster: RaftCluster, capsys) -> None:
     [program] = [text for text in programs(ROOT / "README.md") if "raftcache" in text]

@@ -67,7 +67,9 @@ def hunt_by_tests(bug: Bug, hint: str = "") -> str:
     with random examples, which notice a bug only in some runs.
     """
     exists = hint and (ROOT / "tests" / hint.partition("::")[0]).exists()
-    markers = "(feature or not processes) and not (slow or hypothesis)"
+    markers = "not (slow or hypothesis)"
+    if bug.is_simulated:  # Many tests of the gateway need its processes.
+        markers += " and not processes"
     with PytestServer() as server:
         if exists and server.run_tests(bug, f"tests/{hint}") == hint:
             return hint

@@ -12,8 +12,9 @@ from pathlib import Path
 from .bug import Bug
 from .catalogue import BUGS
 from .hunt import hunt_by_seeds, hunt_by_tests
-from .report import PAGE, Found, page, row, row_of_tests, verdict
+from .report import Found, page, row, row_of_tests, verdict
 from .results_file import Ledger
+from .results_page import PAGE
 from .run_one import run_one
 
 SEEDS: int = 200

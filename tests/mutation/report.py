@@ -1,15 +1,12 @@
 """The results of the planted bugs: a line for each, a summary, and RESULTS.md."""
 
 from collections.abc import Sequence
-from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
 
 from orchestrator.verification.simulation.run import SWARM
 
 from .bug import Bug
-
-PAGE = Path(__file__).parent / "RESULTS.md"
 
 _HEAD: Final = """\
 # Seeded bugs
@@ -89,9 +86,3 @@ def page(everything: Sequence[Found]) -> str:
         )
         lines.append("| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |")
     return "\n".join([*lines, ""])
-
-
-def noted_tests() -> dict[str, str]:
-    """Return the test that noticed each bug when RESULTS.md was written, by the bug's name."""
-    rows = (line.strip("| ").split(" | ") for line in PAGE.read_text().splitlines()[2:])
-    return {row[0]: row[-1].strip("`") for row in rows if "::" in row[-1]}

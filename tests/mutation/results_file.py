@@ -11,7 +11,8 @@ import msgspec
 
 from .bug import Bug
 from .hunt import ROOT, Catch
-from .report import Found, noted_tests
+from .report import Found
+from .results_page import noted_tests
 
 SEED_CODE = (
     "raftcache",

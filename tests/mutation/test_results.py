@@ -5,10 +5,11 @@ import shlex
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.selection import EXPENSIVE_BUG_TESTS, bug_tests
 
 from .catalogue import BUGS, bug_named
 from .pytest_server import PytestServer
-from .report import noted_tests
+from .results_page import noted_tests
 
 TESTS = noted_tests()
 
@@ -27,6 +28,13 @@ def test_every_named_test_exists():
         return file.exists() and f"def {name}(" in file.read_text()
 
     assert [test for test in TESTS.values() if not exists(test)] == []
+
+
+def test_the_default_run_has_the_tests_of_nearly_all_bugs():
+    kept = [test for test in TESTS.values() if f"tests/{test}" in bug_tests()]
+
+    assert len(kept) >= 0.95 * len(BUGS)
+    assert {test.partition("::")[2] for test in TESTS.values()} >= EXPENSIVE_BUG_TESTS
 
 
 @pytest.fixture(scope="module")

@@ -195,7 +195,6 @@ def test_a_saved_snapshot_is_restored_without_the_keys_of_sessions(release, fold
 
 @pytest.mark.sampled
 @pytest.mark.processes
-@pytest.mark.feature("upgrade")
 @pytest.mark.parametrize("release", releases_with(f"{EXPORTS[0]}.xz"))
 def test_exported_files_are_imported(release, tmp_path):
     expected = expected_items(release, "young")

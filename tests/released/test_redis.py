@@ -17,7 +17,6 @@ def is_new(command, reply):
 
 @pytest.mark.sampled
 @pytest.mark.processes
-@pytest.mark.feature("upgrade")
 @pytest.mark.parametrize("release", releases_with("redis.json"))
 def test_replies_are_those_of_the_release(release, tmp_path):
     known = [row for row in recorded(release, "redis.json") if not is_new(*row[:2])]

@@ -1,20 +1,67 @@
 """A pytest plugin: ``--selection`` chooses the tests for a mode of ``bin/test``.
 
+``default`` has the tests with one of ``MARKERS``, the tests that notice the seeded bugs, and the
+short tests in ``UNIT_TESTS``. It imports no other test files, because that is expensive too.
+
 Every test belongs to exactly one of ``default`` and ``remaining``, provided that both runs use the
 same number of seeds (tests/support/effort.py).
 """
 
 from collections import Counter
+from functools import cache
 
 import pytest
 
+from tests.mutation.results_page import noted_tests
+
 from .durations import is_long
 
+MARKERS = ("feature", "completeness")
+UNIT_TESTS = (
+    "tests/test_*.py",
+    "tests/docs/*.py",
+    "tests/mutation/*.py",
+    "tests/orchestrator/*.py",
+    "tests/orchestrator/cli/*.py",
+    "tests/orchestrator/hosting/*.py",
+    "tests/raftcache/*.py",
+    "tests/raftcache/common/*.py",
+    "tests/raftcache/monitoring/health/*.py",
+    "tests/raftcache/node/access/*.py",
+    "tests/raftcache/node/leadership/*timer*.py",
+    "tests/raftcache/node/memory/*.py",
+    "tests/raftcache/raft/*.py",
+    "tests/raftcache/standalone/*.py",
+    "tests/raftcache/storage/*salvage*.py",
+    "tests/raftcache/storage/test_damage.py",
+    "tests/raftcache/storage/test_directory.py",
+    "tests/raftcache/storage/test_lost_state.py",
+    "tests/raftcache/storage/test_restore.py",
+)
+"""Files whose tests are cheap, or check decisions for which there are few seeded bugs."""
+EXPENSIVE_BUG_TESTS = {
+    "test_commits_during_a_hold_have_no_conflict",
+    "test_every_form_of_a_workers_write_waits",
+    "test_groups_agree_with_the_model_through_snapshots_and_lost_replies",
+    "test_node_whose_disk_is_filled_by_others_frees_old_files_and_continues",
+    "test_states_and_replies_agree_with_the_model_through_snapshots_and_lost_replies",
+    "test_steps_that_add_keys_to_a_full_cache",
+    "test_swap_in_a_full_cache_works_in_any_order_and_evicts_nothing",
+    "test_writers_are_slowed_so_that_the_disk_stays_within_its_bound",
+}
+"""Slow tests that are left out, because they take about two seconds or more for each seeded bug."""
 SAMPLING_INTERVAL = 5
 
 
 def pytest_addoption(parser):
     parser.addoption("--selection", choices=SELECTIONS, default="all", help="which tests to run")
+
+
+def pytest_ignore_collect(collection_path, config):
+    if config.getoption("selection") == "default" and collection_path.match("test_*.py"):
+        # False would overrule --ignore.
+        return None if is_default_file(collection_path, config.rootpath) else True
+    return None
 
 
 @pytest.hookimpl(wrapper=True)  # before other plugins reorder or deselect tests
@@ -25,22 +72,45 @@ def pytest_collection_modifyitems(config, items):
     return (yield)
 
 
-def select_quick(items):
-    return sample(short_or_marked(items, "smoke"))
-
-
 def select_default(items):
-    candidates = short_or_marked(items, "feature")
-    unsampled = {item for item in candidates if not item.get_closest_marker("sampled")}
-    return unsampled | sample(candidates)
+    collected = [item for item in items if is_default_file(item.path, item.config.rootpath)]
+    short = [item for item in collected if has_unit_tests(item.path) and not is_long(item)]
+    unsampled = {item for item in short if not item.get_closest_marker("sampled")}
+    return unsampled | sample(short) | set(filter(is_required, collected))
 
 
 def select_remaining(items):
     return set(items) - select_default(items)
 
 
-def short_or_marked(items, marker):
-    return [item for item in items if not is_long(item) or item.get_closest_marker(marker)]
+@cache
+def is_default_file(path, root):
+    """Return whether ``default`` may have tests of this file, without importing the file."""
+    prefix = f"{path.relative_to(root)}::"
+    return (
+        has_unit_tests(path)
+        or any(test.startswith(prefix) for test in bug_tests())
+        or any(f"mark.{marker}".encode() in path.read_bytes() for marker in MARKERS)
+    )
+
+
+@cache
+def has_unit_tests(path):
+    return any(map(path.match, UNIT_TESTS))
+
+
+def is_required(item):
+    return name_of(item) in bug_tests() or any(map(item.get_closest_marker, MARKERS))
+
+
+@cache
+def bug_tests():
+    tests = {f"tests/{test}" for test in noted_tests().values()}
+    return {test for test in tests if test.partition("::")[2] not in EXPENSIVE_BUG_TESTS}
+
+
+def name_of(item):
+    return item.nodeid.partition("[")[0]
 
 
 def sample(items):
@@ -48,16 +118,10 @@ def sample(items):
     seen = Counter()
     selected = set()
     for item in items:
-        test = item.nodeid.partition("[")[0]
-        if seen[test] % SAMPLING_INTERVAL == 0:
+        if seen[name_of(item)] % SAMPLING_INTERVAL == 0:
             selected.add(item)
-        seen[test] += 1
+        seen[name_of(item)] += 1
     return selected
 
 
-SELECTIONS = {
-    "quick": select_quick,
-    "default": select_default,
-    "remaining": select_remaining,
-    "all": set,
-}
+SELECTIONS = {"default": select_default, "remaining": select_remaining, "all": set}

@@ -99,7 +99,6 @@ def contents(ask, keys):
     return [read(ask, key) for key in keys], stream, groups, consumers, pending
 
 
-@pytest.mark.feature("backup")
 def test_export_and_import_keep_elements_last_ids_and_times_to_live(cache, ask, keys, tmp_path):
     before = contents(ask, keys)
     path = str(tmp_path / "keys.jsonl")

@@ -75,7 +75,6 @@ def piped(target, *arguments, data=b""):
 
 
 @pytest.mark.sampled
-@pytest.mark.feature("backup")
 @pytest.mark.parametrize(
     ("target", "name"), [("local", "keys.jsonl"), ("remote", "keys.CSV")], indirect=["target"]
 )

@@ -46,7 +46,6 @@ def test_status_shows_the_keys_and_watch_the_load(shell) -> None:
         assert any("0 operations/s   0 client connections" in line for line in watch.stdout)
 
 
-@pytest.mark.feature("command line")
 def test_keys_expire_as_the_commands_say(shell) -> None:
     assert shell("set", "token", "a", "--ttl", "1h")[0] == 0
     assert shell("set", "token", "c", "--keep-ttl")[0] == 0
@@ -73,7 +72,6 @@ def test_any_number_of_keys_with_a_prefix_are_deleted(shell) -> None:
         assert client.count("") == 1
 
 
-@pytest.mark.feature("command line")
 def test_empty_values_and_zeros_are_not_taken_for_missing_ones(shell):
     first = shell.document("set", "empty", "", "--if-rev", "0")["mod_rev"]
     for words, code, out in [

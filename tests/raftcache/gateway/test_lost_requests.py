@@ -198,7 +198,6 @@ def test_a_redis_command_reports_what_has_happened(node, prepared_gateway, text)
 
 
 @pytest.mark.processes
-@pytest.mark.feature("redis")
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_a_script_reports_what_has_happened(node, prepared_gateway, name):
     setup = [["SCRIPT", "LOAD", source] for source in DIGESTS]

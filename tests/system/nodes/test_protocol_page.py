@@ -53,7 +53,6 @@ def endpoint_for(cluster: RaftCluster, example: Example) -> str:
     return cluster.endpoint(node)
 
 
-@pytest.mark.feature("protocol")
 def test_a_req_socket_with_json_gets_what_the_page_says(raft_cluster: RaftCluster) -> None:
     with zmq.Context() as context:
 

@@ -50,9 +50,7 @@ def cluster(shared_lua_processes):
 
 
 def pytest_itemcollected(item):
-    """Run tests with shared processes in plain `bin/test`, unless they are marked as slow."""
+    """Mark the tests whose fixtures start processes."""
     has_processes = not {"endpoints", "lua_cluster"}.isdisjoint(item.fixturenames)
     if has_processes and item.path.is_relative_to(Path(__file__).parent):
         item.add_marker(pytest.mark.processes)
-        if not item.get_closest_marker("slow"):
-            item.add_marker(pytest.mark.feature("redis"))

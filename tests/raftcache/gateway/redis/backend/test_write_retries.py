@@ -10,7 +10,7 @@ from tests.support.redis_gateway import command
 
 pytestmark = pytest.mark.sampled
 
-WITH_LUA = [needs_lua, pytest.mark.processes, pytest.mark.feature("redis")]
+WITH_LUA = [needs_lua, pytest.mark.processes]
 PUSH = "RPUSH done 1"
 SCRIPT = """EVAL "return redis.call('rpush', KEYS[1], 1)" 1 done"""
 WRITES = [
