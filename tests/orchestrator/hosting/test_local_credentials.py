@@ -11,6 +11,7 @@ from orchestrator.hosting.folder.authentication import (
     prepare_credentials,
     require_usable_names,
 )
+from orchestrator.hosting.folder.permissions import close_to_others
 from orchestrator.hosting.folder.state import new_state, save
 
 
@@ -60,3 +61,35 @@ def test_only_a_running_cluster_needs_the_credential_of_its_owner(paths, durabil
     assert owner_key_file(paths, state) == str(paths.client_credential("admin"))
     state.authentication = False
     assert owner_key_file(paths, state) == ""
+
+
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_a_lost_credential_of_the_owner_is_renewed_without_a_restart(paths, is_revoked):
+    state = new_state(Spec(), 1, 7400)
+    state.authentication, state.run_id = True, "running"
+    save(paths, state)
+    prepare_credentials(paths, ["n1"])
+    paths.client_credential("admin").unlink()
+    if is_revoked:
+        CredentialFolder(paths.credentials).revoke("admin")
+
+    with pytest.raises(BadConfiguration) as caught:
+        owner_key_file(paths, state)
+
+    assert caught.value.hint.endswith("admin --role admin   needs no restart")
+    assert ("credentials revoke" in caught.value.hint) != is_revoked
+
+
+@pytest.mark.parametrize("mode", [0o640, 0o620, 0o604, 0o601])
+def test_opened_files_become_private_but_links_are_not_followed(tmp_path, mode):
+    files = [tmp_path / "own/secret", tmp_path / "other/file"]
+    for file in files:
+        file.parent.mkdir()
+        file.touch()
+        file.chmod(mode)
+    (tmp_path / "own/to-folder").symlink_to(files[1].parent)
+    (tmp_path / "own/to-file").symlink_to(files[1])
+
+    close_to_others(tmp_path / "own")
+
+    assert [file.stat().st_mode & 0o777 for file in files] == [0o600, mode]

@@ -1,11 +1,14 @@
 """Serving other hosts without TLS needs both `gateway.plaintext` and a password."""
 
 import string
+from contextlib import nullcontext
 
 import pytest
 
+from orchestrator.errors import BadConfiguration
+from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
-from orchestrator.hosting.supervision.password import store_password
+from orchestrator.hosting.supervision.password import require_password, store_password
 from raftcache.gateway.access.roles import Role
 from raftcache.gateway.access.token_file import TokenFile
 from raftcache.gateway.settings import Settings, SettingsError
@@ -61,3 +64,14 @@ def test_a_refused_password_leaves_no_file_that_opens_the_ports(password, tmp_pa
 
     assert run_here("up", "--plaintext")[0] == 78
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize("is_running", [False, True])
+def test_only_a_running_cluster_keeps_its_password(paths, monkeypatch, is_running, is_stored):
+    monkeypatch.delenv(VARIABLE, raising=False)
+    if is_stored:
+        paths.password.touch()
+
+    with nullcontext() if is_running and is_stored else pytest.raises(BadConfiguration):
+        require_password(paths, Spec(plaintext=True), is_running=is_running)

@@ -1,5 +1,8 @@
 """``durability: memory``: when the data is reset, and when that is refused."""
 
+from contextlib import nullcontext
+from unittest.mock import Mock
+
 import pytest
 
 from orchestrator.admin.cluster import ASKED, MembershipChange
@@ -14,9 +17,13 @@ from orchestrator.hosting.folder.state import (
     save,
 )
 from orchestrator.hosting.lifecycle.volatile_data import (
+    require_surviving_copies,
     require_surviving_majority,
     reset_if_data_lost,
+    stop_loses_data,
 )
+from orchestrator.hosting.supervision.supervisor import Supervisor
+from tests.support.views import node, view_of
 
 
 def stopped_cluster(paths: Paths, durability: str) -> ClusterState:
@@ -48,6 +55,7 @@ def test_stopped_in_memory_cluster_restarts_with_a_new_id(paths: Paths) -> None:
     ]
     assert after.leader is None  # its term was another cluster's
     assert list(paths.nodes.iterdir()) == []
+    assert paths.nodes.stat().st_mode & 0o777 == 0o700
     assert messages == [
         "no node was running, so the data in memory is lost: this is a new, empty cluster"
     ]
@@ -87,3 +95,42 @@ def test_a_node_that_was_still_learning_is_not_part_of_the_new_cluster(paths: Pa
     after = load(paths)
     assert [node.name for node in after.nodes] == ["n1", "n2", "n3"]
     assert after.change is None
+
+
+def test_data_in_memory_is_kept_while_one_node_runs(paths, monkeypatch):
+    assert not stop_loses_data(paths)
+    before = stopped_cluster(paths, "memory")
+    assert not stop_loses_data(paths)
+    children = {"n1": Mock(has_process=True), "n2": Mock(has_process=False)}
+    monkeypatch.setattr(Supervisor, "children", lambda _: children)
+
+    reset_if_data_lost(paths, Spec(durability="memory"), pytest.fail)
+    with pytest.raises(BadConfiguration, match="needs a new cluster") as caught:
+        reset_if_data_lost(paths, Spec(durability="fsync"), pytest.fail)
+
+    assert caught.value.hint.startswith("bin/cluster snapshot save")
+    assert (load(paths), stop_loses_data(paths)) == (before, True)
+    before.durability = "fsync"
+    save(paths, before)
+    assert not stop_loses_data(paths)
+
+
+@pytest.mark.parametrize(
+    ("durability", "third", "name", "is_refused"),
+    [
+        ("memory", {}, "n1", False),
+        ("memory", {"pid": None}, "n1", True),
+        ("memory", {"voter": False}, "n1", True),
+        ("memory", {"status": {"role": "joining"}}, "n1", True),
+        ("memory", {"status": {"joins": True}}, "n1", True),
+        ("memory", {"pid": None}, "n3", False),
+        ("fsync", {"pid": None}, "n1", False),
+    ],
+)
+def test_a_restart_needs_a_majority_of_other_nodes_with_data(durability, third, name, is_refused):
+    state = new_state(Spec(durability=durability), 3, 7400)
+    view = view_of(node("n1"), node("n2"), node("n3", **third))
+    refusal = pytest.raises(UsageError, check=lambda error: "bin/cluster" in error.hint)
+
+    with refusal if is_refused else nullcontext():
+        require_surviving_copies(state, view, [name])

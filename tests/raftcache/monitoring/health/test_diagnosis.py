@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 
 from orchestrator.hosting.lifecycle.recover import once_started
-from raftcache.alarms import log_deleted, snapshot_lost
+from raftcache.alarms import log_deleted, lost_entries, snapshot_lost
 from raftcache.errors import CorruptRecord
 from raftcache.monitoring.health.diagnosis import Diagnosis
 from raftcache.monitoring.health.observations import Observation, latest_leader, state_of
@@ -20,6 +20,8 @@ from tests.support.damaged_folders import (
     with_damaged_snapshots,
 )
 from tests.support.views import node
+
+from .clusters import observed
 
 NAMES = ["n1", "n2", "n3"]
 FOLDERS = {
@@ -113,6 +115,7 @@ def answering(name, **fields):
         ((2, 9), (2, 9), "start n3"),
         ((2, 9), (3, 5), "start n3"),
         ((3, 5), (2, 9), "start n3   restores the majority"),
+        ((None, 9), (2, 9), "start n3"),
         ((None, 9), (2, 8), "start n3   restores the majority"),
     ],
 )
@@ -240,3 +243,81 @@ def test_the_voters_are_taken_from_the_newest_log_even_before_it_is_committed_ag
     restarted = answering("n4", commit=0, last_term=2, last_index=9, voters=five)
 
     assert Diagnosis([outdated, restarted], None, is_local=False).voters.everyone == set(five)
+
+
+def diagnosed(count, *, is_local=True, **changes):
+    nodes = observed(count, **changes)
+    return Diagnosis(nodes, latest_leader(nodes, is_local=is_local), is_local=is_local)
+
+
+LOST_BY_N2 = {"alarms": [lost_entries("n2")]}
+NO_SNAPSHOT = {"alarms": [snapshot_lost(4)], "last_term": 3, "last_index": 60}
+ALL_CUT = [("n1", "n2"), ("n1", "n3"), ("n2", "n3")]
+
+
+@pytest.mark.parametrize(
+    ("changes", "awaited", "remedy"),
+    [
+        ({"n2": "paused"}, "n2", "resume n2"),
+        ({"n2": "paused"}, "n3", None),
+        ({"cuts": ALL_CUT[:1]}, "n2 n3", "heal   restores its links"),
+        ({"cuts": ALL_CUT[:2]}, "n2 n3", "heal   restores their links"),
+        ({"cuts": ALL_CUT[:1], "n2": "silent"}, "n2", None),
+        ({"cuts": [*ALL_CUT[:2], ("n1", "n4")]}, "n2", None),  # The others elect a new leader.
+        ({"n1": LOST_BY_N2}, "n2", "replace n2   copies the data from the other nodes"),
+        ({"n1": LOST_BY_N2}, "n3", None),
+    ],
+)
+def test_only_the_obstacles_of_awaited_nodes_end_a_wait(changes, awaited, remedy):
+    obstacle = diagnosed(5, **changes).obstacle_of(awaited.split())
+
+    assert (obstacle and obstacle.remedy.removeprefix("bin/cluster ")) == remedy
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason", "command"),
+    [
+        ({"n2": "killed", "n3": "killed"}, "1 of 3 nodes runs, and 2 must agree", "start n2,n3"),
+        ({"cuts": ALL_CUT, "n3": "killed"}, "2 of 3 nodes run, but no 2 of them reach", "heal"),
+        ({"cuts": ALL_CUT, "n2": "damaged", "n3": "paused"}, "n2 is damaged", "resume n3 && heal"),
+        ({"n2": {"role": "removed"}, "n3": "killed"}, "n2 was removed", "start n3"),
+        ({"n2": NO_SNAPSHOT, "n3": "damaged"}, "n1 lacks the newest entries; n2 has no", "recover"),
+        (
+            {"everyone": NO_SNAPSHOT},
+            "have no sound",
+            "snapshot restore FILE --wipe --nodes 3 && up",
+        ),
+    ],
+)
+def test_a_missing_majority_has_a_reason_and_the_fewest_commands(changes, reason, command):
+    missing = diagnosed(3, leader=None, **changes).missing_majority()
+
+    assert reason in missing.reason
+    assert missing.command_line.replace("bin/cluster ", "") == command
+    assert missing.needs_new_cluster == command.startswith(("recover", "snapshot"))
+
+
+@pytest.mark.parametrize(
+    ("count", "changes", "command"),
+    [
+        (3, {"n1": LOST_BY_N2, "cuts": [("n1", "n3")]}, "replace n2"),
+        (3, {"n1": LOST_BY_N2, "n3": "damaged"}, "restart n1"),
+        (3, {"n2": NO_SNAPSHOT, "n3": "damaged"}, "replace n3"),
+        (3, {"n2": {"joins": True}, "n3": "damaged"}, "replace n3"),
+        (2, {"n2": {"alarms": ["log_deleted: wal is missing or truncated"]}}, ""),
+        (5, {"n2": "damaged", "n3": "killed"}, "start n3"),
+        (5, {"n2": "damaged", "n3": "crashing"}, "replace n2"),
+        (
+            4,
+            {"n2": "killed", "n3": "paused", "n4": "damaged", "cuts": ALL_CUT},
+            "start n2 && resume n3 && heal",
+        ),
+    ],
+)
+def test_a_node_is_replaced_only_if_the_others_can_commit_that(count, changes, command):
+    assert diagnosed(count, **changes).next_command().replace("bin/cluster ", "") == command
+
+
+@pytest.mark.parametrize(("term", "keeps_leader"), [(3, True), (4, False)])
+def test_a_node_in_a_later_term_does_not_follow_the_leader(term, keeps_leader):
+    assert diagnosed(3, n2={"term": term}).keeps_leader(["n1", "n2"]) == keeps_leader

@@ -6,6 +6,7 @@ from typing import get_args
 import pytest
 
 from raftcache.common.formats.job_keys import DATA, JOBS, encode_state, job_key
+from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
 from raftcache.node.memory.admission import (
     ENTRY_REWRITTEN_BYTES_MAX,
     Admit,
@@ -16,6 +17,8 @@ from raftcache.node.memory.admission import (
     fits_easily,
 )
 from raftcache.node.memory.evictor import Evictor
+from raftcache.node.memory.exemptions import certain_deletes, may_free, retries_jobs, takes_lock
+from raftcache.node.memory.job_share import JobShare
 from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.memory.ledger import Ledger, reserve_bytes
 from raftcache.settings import LimitSettings
@@ -84,6 +87,9 @@ TABLE = [
     (LOCK, {"lock_room": N}, Admit("lock", N)),
     (LOCK, {"lock_room": N - 1}, FULL),
     (LOCK, {"lock_room": N, "evictable": N}, Admit("evicts", N, evict_bytes=N)),
+    (LOCK, {"lock_room": N, "more_growth": 1}, FULL),
+    (LOCK, {"lock_room": N, "free": -5, "evictable": N}, Admit("evicts", N, evict_bytes=N)),
+    (LOCK, {"lock_room": N, "evictable": N - 1}, Admit("lock", N)),
     (SET, {"lock_room": CACHE_BYTES}, FULL),
     (DELIVERY, {"lock_room": HALF_RESERVE + N}, Admit("delivery", N)),
     (DELIVERY, {"lock_room": HALF_RESERVE + N - 1, "kind": "merged"}, FULL),
@@ -91,6 +97,8 @@ TABLE = [
     (SET, {"worker_room": N - 1}, FULL),
     # Memory that the write frees itself
     (SWAP, {"has_writes": True}, Admit("fits", 0, {b"old"})),
+    (SWAP, {"has_writes": True, "free": -5}, Admit("fits", 0, {b"old"})),
+    (SWAP, {"has_writes": True, "growth": N + 1}, BEHIND),
     (SWAP, {"kind": "merged"}, FULL),
     (GROUP_SWAP, {}, Admit("fits", 0, {b"old"})),
     (GROUP_SWAP, {"has_writes": True}, BEHIND),
@@ -103,6 +111,7 @@ TABLE = [
     (SET, IN_JOBS | {"has_flushed_keys": True}, Wait("flush")),
     (LOCK, IN_JOBS, FITS),
     (SWAP, IN_JOBS, FITS),
+    (SWAP, IN_JOBS | {"job_room": -5}, FITS),
     (SWAP, IN_JOBS | {"has_writes": True}, BEHIND),
     (SWAP, IN_JOBS | {"kind": "merged"}, Refuse("job_share", N)),
 ]
@@ -140,3 +149,45 @@ def test_writes_fit_easily_within_half_of_the_cache_and_the_share_of_jobs():
     assert fits_easily(N, share, ledger)
     assert not fits_easily(N + 1, 0, ledger)
     assert not fits_easily(N, share + 1, ledger)
+
+
+def test_unapplied_jobs_count_when_writes_seem_to_fit_easily():
+    ledger = full_ledger()
+    ledger.free, ledger.entry.added_to_jobs = CACHE_BYTES, 1
+
+    assert not fits_easily(N, ledger.job_share.free_bytes, ledger)
+
+
+def test_consumers_of_job_databases_leave_the_reserve_to_locks(monkeypatch):
+    monkeypatch.setattr(JobShare, "growth", lambda *_: N)
+
+    assert decide(Write(DELIVERY, "merged", growth=N, lock_room=CACHE_BYTES), full_ledger()) == FULL
+
+
+@pytest.mark.parametrize(
+    ("rule", "command", "result"),
+    [
+        (takes_lock, c.SetWithOptions(b"lock", bytes(1_024), None, False, 1), True),
+        (takes_lock, c.SetWithOptions(b"lock", bytes(1_025), None, False, 1), False),
+        (takes_lock, c.SetWithOptions(b"lock", b"", None, False, None), False),
+        (takes_lock, c.Set(NOTIFICATION_FLAGS_KEY, bytes(1_024)), True),
+        (takes_lock, c.Set(NOTIFICATION_FLAGS_KEY, bytes(1_025)), False),
+        (takes_lock, c.Set(b"old", SET.value), False),
+        (takes_lock, c.Group((), (LOCK, c.Set(b"old", SET.value))), True),
+        (takes_lock, c.Group((), (LOCK, c.Set(b"old", SET.value + b"x"))), False),
+        (retries_jobs, c.Set(job_key(QUEUE, JOBS, 2), RETRY.value), False),
+        (retries_jobs, c.Set(job_key(QUEUE, DATA, 1), RETRY.value), False),
+        (retries_jobs, c.Set(RETRY.key, b"no state"), False),
+        (retries_jobs, c.Group((), (RETRY, SET)), False),
+        (may_free, c.Delete(b"new"), True),
+        (may_free, c.Set(b"old", b""), True),
+        (may_free, SET, False),
+    ],
+)
+def test_what_an_exemption_covers(rule, command, result):
+    assert rule(command, full_ledger().node.store) == result
+
+
+def test_a_delete_is_not_certain_beside_another_branch_or_a_write_of_its_key():
+    assert not certain_deletes(c.Txn((), SWAP.then, (SET,)))
+    assert not certain_deletes(c.Txn((), (c.Delete(SET.key), SET), ()))
