@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator.errors import BadConfiguration
-from orchestrator.hosting.folder.backups import BackupFolder
+from orchestrator.hosting.folder.backups import BackupFolder, describe_folder
 from orchestrator.hosting.standalone.launch import _restore_settings
 from orchestrator.progress import ProgressNotes
 from raftcache.raft.configuration import Configuration
@@ -78,3 +78,23 @@ def test_a_node_is_not_restored_from_a_folder_of_backups(folder, tmp_path):
 
     with pytest.raises(BadConfiguration, match=f"of 2 different clusters; .*{newest.name}"):
         _restore_settings("backups", tmp_path / "state", tmp_path, ProgressNotes())
+
+
+def test_a_new_backup_has_a_name_by_which_it_is_deleted_later(folder):
+    backups = BackupFolder(folder, "my demo")
+    older = backup(folder, 1, name=backups.new_file().name)
+
+    assert backups.delete_oldest(backup(folder, 2), OURS, keep=1) == [older]
+
+
+@pytest.mark.parametrize(
+    ("cluster_id", "owners"), [(OURS, ""), (THEIRS, " of 2 different clusters")]
+)
+def test_a_backup_without_a_time_is_as_old_as_its_file(folder, cluster_id, owners):
+    meta = SnapshotMeta(1, 1, Configuration(voters=()), 1)
+    undated = write_snapshot(OS_FILES, str(folder), cluster_id, meta, [b"data"]).path
+    os.utime(Path(undated).rename(folder / "undated"), (10**9, 10**9))
+    backup(folder, 10**12 + 1, name="newer")
+
+    assert describe_folder(folder).startswith(f"this is a folder of backups{owners};")
+    assert describe_folder(folder).endswith("newer")

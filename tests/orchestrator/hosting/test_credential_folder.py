@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from orchestrator.cli import main
-from orchestrator.errors import BadConfiguration
+from orchestrator.errors import BadConfiguration, UsageError
 from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.common.formats.key_files import read_client_keys, read_node_keys, read_trusted
 from raftcache.errors import KeyFileError
@@ -130,6 +130,7 @@ def test_interrupted_replacement_trusts_only_an_existing_credential(
     name: str, folder: CredentialFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     folder.add_client("web", "write")
+    (in_use,) = folder._keys_of(name)
     with monkeypatch.context() as patch:
         patch.setattr("orchestrator.hosting.credentials._node_keys", interrupt)
         patch.setattr("orchestrator.hosting.credentials._client_keys", interrupt)
@@ -137,6 +138,7 @@ def test_interrupted_replacement_trusts_only_an_existing_credential(
             folder.replace(name, proceed=False)
 
     assert folder.replace(name, proceed=True) == "added"
+    assert in_use in folder._keys_of(name)
     assert folder.replace(name, proceed=True) == "removed"
 
     own = {
@@ -309,3 +311,11 @@ def test_credentials_without_an_action_names_the_actions(capsys) -> None:
     assert "create, add, replace, revoke, list" in capsys.readouterr().err
     assert main(["credentials", "--help"]) == 0
     assert "credentials revoke DIR NAME" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("name", ["n1", "admin", "cluster", "a b"])
+def test_no_folder_is_created_for_a_repeated_reserved_or_invalid_name(tmp_path, name):
+    with pytest.raises(UsageError):
+        CredentialFolder.create(tmp_path / "keys", ["n1", name])
+
+    assert not list(tmp_path.iterdir())

@@ -165,3 +165,7 @@ def test_a_folder_is_in_use_only_while_it_is_locked(tmp_path):
         assert not is_in_use(tmp_path)
         fcntl.flock(lock, fcntl.LOCK_EX)
         assert is_in_use(tmp_path)
+
+
+def test_a_copy_in_a_subfolder_is_not_taken_for_the_data_of_a_node(tmp_path):
+    assert data_files(create(tmp_path, "identity", "copy/identity")) == [tmp_path / "identity"]

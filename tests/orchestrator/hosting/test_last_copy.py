@@ -124,12 +124,18 @@ def test_a_node_is_asked_to_save_until_it_succeeds_or_fails(paths, state, monkey
     prober = Replies(None, {"error": "timeout"}, {"error": None if is_stored else "no_space"})
     losses = [{"n1": SAVING}] * 3 + [{} if is_stored else {"n1": FAILING}]
     monkeypatch.setattr(last_copy, "Prober", lambda _: prober)
-    monkeypatch.setattr(LastCopies, "_find_losses", lambda *_: losses.pop(0) | {"n2": FAILING})
+
+    def find_losses(_, seconds):
+        assert seconds > 0, "no node could answer"
+        return losses.pop(0) | {"n2": FAILING}
+
+    monkeypatch.setattr(LastCopies, "_find_losses", find_losses)
 
     with nullcontext() if is_stored else pytest.raises(OnlyCopy, match="nothing was stopped"):
         LastCopies(paths, state, ["n1"]).save()
 
     assert [request["op"] for request in prober.requests] == ["snapshot"] * 3
+    assert prober.requests[0]["timeout_ms"] < 1_000 * last_copy.ASK_SECONDS
 
 
 def test_only_a_change_extends_the_wait(is_killed, monkeypatch):

@@ -73,5 +73,6 @@ def test_only_a_running_cluster_keeps_its_password(paths, monkeypatch, is_runnin
     if is_stored:
         paths.password.touch()
 
+    require_password(paths, Spec(), is_running=is_running)
     with nullcontext() if is_running and is_stored else pytest.raises(BadConfiguration):
         require_password(paths, Spec(plaintext=True), is_running=is_running)

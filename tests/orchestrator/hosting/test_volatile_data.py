@@ -134,3 +134,12 @@ def test_a_restart_needs_a_majority_of_other_nodes_with_data(durability, third, 
 
     with refusal if is_refused else nullcontext():
         require_surviving_copies(state, view, [name])
+
+
+def test_a_refused_restart_names_the_node_to_start_first():
+    view = view_of(node("n1"), node("n2"), node("n3", state="killed", pid=None))
+
+    with pytest.raises(UsageError) as caught:
+        require_surviving_copies(new_state(Spec(durability="memory"), 3, 7400), view, ["n1"])
+
+    assert caught.value.hint.endswith("bin/cluster start n3")

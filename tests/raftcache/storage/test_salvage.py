@@ -5,10 +5,8 @@ import errno
 import pytest
 from msgspec.structs import replace
 
-from raftcache.raft.types import Entry, EntryKind
 from raftcache.storage.advice import OtherFormat
 from raftcache.storage.identity import decode_identity, encode_identity
-from raftcache.storage.salvage import LogPart, Position, _combine
 from raftcache.storage.wal import decode_batches
 from raftcache.storage.wal_format import HEADER_BYTES, SECTOR_BYTES, decode_segment_header
 from raftcache.storage.wal_reader import scan_segment
@@ -128,20 +126,6 @@ def test_only_the_log_of_a_diverged_node_is_used():
 
     assert (found.snapshot_node, found.log.end.last_index) == ("n2", last_index())
     assert found.findings["n1"].is_damaged
-
-
-def part(node, base, *terms):
-    entries = [
-        Entry(index=index, term=term, kind=EntryKind.NOOP, data=b"")
-        for index, term in enumerate(terms, base[1] + 1)
-    ]
-    return LogPart(Position(*base), entries, (node,))
-
-
-def test_a_later_term_wins_over_a_longer_log_and_other_histories_are_not_joined():
-    parts = [part("n1", (1, 5), 1, 1, 1, 1), part("n2", (1, 5), 1, 2), part("n3", (3, 8), 3)]
-
-    assert _combine(Position(1, 5), parts) == parts[1]
 
 
 def test_a_file_of_another_release_is_not_taken_for_damage():

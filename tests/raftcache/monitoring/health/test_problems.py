@@ -51,6 +51,7 @@ def test_evictions_are_shown_last_and_do_not_change_the_verdict():
 
     assert health.verdict == "ok"
     assert health.headlines(["no worker"]) == ["no worker", "1,200 keys evicted in the last 5 min"]
+    assert judged(3, n1={"recent_evictions": 1}).evictions.startswith("1 key evicted")
 
 
 def test_evictions_count_only_while_they_are_recent():

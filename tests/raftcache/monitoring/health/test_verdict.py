@@ -222,6 +222,7 @@ def test_nodes_without_data_are_no_quorum():
 
     assert "n2 and n3 lost their state" in judged(3, n2=joining, n3=joining).summary
     assert judged(3, None, everyone=joining).summary == "the nodes have no data, and ask to join"
+    assert judged(3, None, everyone=joining, n3="killed").summary.endswith("ask to join")
 
 
 def test_unreachable_nodes_of_other_hosts_are_neither_healthy_nor_down():

@@ -23,7 +23,7 @@ from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.memory.ledger import Ledger, reserve_bytes
 from raftcache.settings import LimitSettings
 from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
-from raftcache.store.collections.actions import Deliver
+from raftcache.store.collections.actions import Deliver, Pop
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 from tests.raftcache.store.elements import Store
@@ -172,6 +172,7 @@ def test_consumers_of_job_databases_leave_the_reserve_to_locks(monkeypatch):
         (takes_lock, c.SetWithOptions(b"lock", b"", None, False, None), False),
         (takes_lock, c.Set(NOTIFICATION_FLAGS_KEY, bytes(1_024)), True),
         (takes_lock, c.Set(NOTIFICATION_FLAGS_KEY, bytes(1_025)), False),
+        (takes_lock, c.CollectionMove(b"jobs", "list", Pop(1, False), False, b"taken", True), True),
         (takes_lock, c.Set(b"old", SET.value), False),
         (takes_lock, c.Group((), (LOCK, c.Set(b"old", SET.value))), True),
         (takes_lock, c.Group((), (LOCK, c.Set(b"old", SET.value + b"x"))), False),

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from raftcache.node.memory import admission
 from raftcache.node.memory.evictor import Evictor
 from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.memory.memory_alarms import CACHE, JOB_SHARE, WORKERS_RESERVE
@@ -306,3 +307,13 @@ def test_the_eviction_of_an_excess_is_not_retried_while_it_is_impossible(obstacl
     leader.node.raft.accepts_proposals = obstacle != "transfer"
 
     assert not leader.quota.evict_excess(pytest.fail)
+
+
+def test_a_request_that_rewrites_too_much_may_be_split_by_its_client(monkeypatch):
+    monkeypatch.setattr(admission, "REWRITTEN_BYTES_MAX", 1)
+    leader = Leader(keys=1)
+
+    assert leader.offer(c.Copy(b"0", b"a", move=False, replace=True)) == "refused"
+
+    (_, code, _), fields = leader.node.replies.refuse.call_args
+    assert (code, fields) == ("too_large", {"in_operation": False})
