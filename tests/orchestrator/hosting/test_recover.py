@@ -5,13 +5,14 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from orchestrator.errors import BadConfiguration, CheckFailed, UsageError
 from orchestrator.hosting.config.cluster_file import read_spec
 from orchestrator.hosting.folder.data_folders import cluster_id_in
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load, new_state, save
-from orchestrator.hosting.lifecycle import recover
+from orchestrator.hosting.lifecycle import recover, recovery_folder
 from orchestrator.hosting.lifecycle.recovery_folder import undo_outdated_recovery
 from orchestrator.hosting.lifecycle.recovery_space import missing_space
 from orchestrator.verification.simulation.world.host import CLUSTER_ID
@@ -70,6 +71,13 @@ def run(paths, confirm=lambda _: None):
     return recover.recover_cluster(paths, confirm, print)
 
 
+def interrupt_before(paths, step):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(recover, step, Mock(side_effect=KeyboardInterrupt))
+        with pytest.raises(KeyboardInterrupt):
+            run(paths)
+
+
 def refusal(paths, kind):
     with pytest.raises(kind, match="nothing was done") as caught:
         run(paths, pytest.fail)
@@ -78,7 +86,7 @@ def refusal(paths, kind):
 
 
 def test_a_recovery_asks_once_keeps_the_old_files_and_reports_what_may_be_missing(paths):
-    confirm = Mock()
+    confirm = Mock(side_effect=[None])
 
     kept, findings, _ = run(paths, confirm)
 
@@ -110,6 +118,7 @@ def test_keys_keep_their_time_to_live_and_warnings_are_shown(paths, monkeypatch,
         ([], {"supervisor_running": False}, ["up", "replace n1"]),
         ([answering("n3")], {}, ["start n2", "replace n1"]),
         ([answering("n2", "joining")], {}, ["restart n2,n3", "replace n1"]),
+        ([answering("n1")], {}, ["start n2,n3"]),
         ([node("n1", state="paused")], {}, ["start n2,n3", "resume n1"]),
         ([node("n1", state="silent")], {}, ["start n2,n3", "logs n1", "kill n1"]),
         ([answering("n3"), node("n2", state="paused")], {}, ["resume n2"]),
@@ -154,6 +163,8 @@ def test_a_cluster_in_memory_is_not_rebuilt(paths):
     save(paths, state)
 
     assert refusal(paths, UsageError).hint == "bin/cluster up"
+    observe(node("n1", state="paused", is_volatile=True))
+    assert refusal(paths, UsageError).hint.startswith("bin/cluster resume n1")
 
 
 @pytest.mark.parametrize("missed", [0, 1])
@@ -165,10 +176,12 @@ def test_a_node_saves_its_memory_first_if_that_has_even_one_more_entry(paths, mi
 
 
 def test_a_node_that_cannot_save_its_newer_data_is_not_stopped(paths):
-    observe(answering("n3", applied=last_index()))
+    observe(answering("n2", applied=last_index()), answering("n3", "joining"))
+    put(paths, "n3", {})
     recover.save_snapshot.side_effect = CheckFailed("the disk is full")
 
-    assert "n3 has newer data in its memory" in refusal(paths, CheckFailed).message
+    assert "n2 has newer data in its memory" in refusal(paths, CheckFailed).message
+    assert paths.data("n2").stat().st_mode & 0o777 == 0o700
 
 
 def test_nothing_is_moved_while_a_process_is_left(paths):
@@ -220,11 +233,8 @@ def test_the_user_is_asked_again_if_less_data_is_left_or_certain(agreed, found, 
 
 
 @pytest.mark.parametrize("step", ["bootstrap_nodes", "keep_old_folders", "start_cluster"])
-def test_an_interrupted_recovery_continues_without_a_question(paths, monkeypatch, step):
-    with monkeypatch.context() as patch:
-        patch.setattr(recover, step, Mock(side_effect=KeyboardInterrupt))
-        with pytest.raises(KeyboardInterrupt):
-            run(paths)
+def test_an_interrupted_recovery_continues_without_a_question(paths, step):
+    interrupt_before(paths, step)
 
     kept, findings, _ = run(paths, pytest.fail)
 
@@ -270,3 +280,63 @@ def test_only_the_remaining_steps_and_the_voters_need_space(
     monkeypatch.setattr(OsFiles, "free_bytes", lambda *_: needed + spare)
 
     assert bool(missing_space(paths, state, spec, size)) == (spare < 0)
+
+
+def test_a_folder_that_is_lost_during_the_question_causes_another_question(paths):
+    put(paths, "n1.removed-1", files_of("n1"))
+    confirm = Mock(side_effect=lambda _: put(paths, "n1.removed-1", {}))
+
+    run(paths, confirm)
+
+    assert confirm.call_count == 2
+
+
+def test_the_newest_snapshot_is_used_even_beside_a_damaged_log(paths):
+    put(paths, "n3", with_damaged_log(files_of("n3")))
+
+    findings = run(paths).findings
+
+    assert findings["index"] >= findings["folders"][2]["snapshot_index"] > 0
+
+
+@pytest.mark.parametrize("step", ["bootstrap_nodes", "start_cluster"])
+def test_an_undo_waits_for_the_end_of_the_cluster_and_keeps_displaced_files(
+    paths, monkeypatch, step
+):
+    interrupt_before(paths, step)
+    for name in ("n2", "n3"):
+        put(paths, name, files_of(name))
+    with monkeypatch.context() as patch:
+        patch.setattr(recovery_folder, "run_in", Mock())
+        undo_outdated_recovery(paths, pytest.fail)
+
+    undo_outdated_recovery(paths, print)
+
+    displaced = paths.nodes.glob("all.damaged-*/n3/*")
+    assert {file.name: file.read_bytes() for file in displaced} == files_of("n3", 1)
+    assert load(paths).cluster_id == CLUSTER_ID
+
+
+def test_a_recovery_without_its_snapshot_is_undone(paths):
+    interrupt_before(paths, "save_backup")
+
+    undo_outdated_recovery(paths, print)
+
+    assert list(paths.nodes.iterdir()) == [paths.data("n3")]
+
+
+def test_a_finished_recovery_without_its_plan_is_not_undone(paths):
+    (run(paths).kept / "plan.json").unlink()
+
+    undo_outdated_recovery(paths, pytest.fail)
+
+
+def test_a_rebuilt_state_takes_the_name_of_the_cluster_but_another_name_is_refused(paths):
+    state = load(paths)
+    save(paths, replace(state, cluster="other"))
+    with pytest.raises(BadConfiguration, match="other"):
+        run(paths)
+
+    save(paths, replace(state, cluster=""))
+    run(paths)
+    assert load(paths).cluster == state.cluster

@@ -14,7 +14,7 @@ from raftcache.node.leadership.raft_timers import RaftTimers
 from raftcache.node.leadership.readiness import ReadinessTracker
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.node.scheduler import Scheduler, Task
-from raftcache.raft.types import RaftOptions
+from raftcache.raft.types import RaftOptions, Role
 from tests.raftcache.raft.builders import append, core, leader, success, turn
 
 TICK_MS = 10
@@ -71,6 +71,8 @@ def sleep_ticks(node, **facts):
         (following, {"election_ticks": 1, "deferred_ticks": 2}, HEARTBEAT - 1),
         (following, {"election_ticks": SHORTEST}, 1),
         (following, {"leader_id": None}, 1),
+        (following, {"read_requests": Mock(sent=True)}, 1),
+        (following, {"role": Role.PRE_CANDIDATE}, 1),
         (leading, {"heartbeat_ticks": 0}, HEARTBEAT),
         (leading, {"heartbeat_ticks": 1}, HEARTBEAT - 1),
         (leading, {"transfer_target": "n2"}, 1),

@@ -7,6 +7,7 @@ import pytest
 
 from raftcache.common.formats.job_keys import DATA, JOBS, encode_state, job_key
 from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
+from raftcache.node.memory import exemptions
 from raftcache.node.memory.admission import (
     ENTRY_REWRITTEN_BYTES_MAX,
     Admit,
@@ -17,13 +18,21 @@ from raftcache.node.memory.admission import (
     fits_easily,
 )
 from raftcache.node.memory.evictor import Evictor
-from raftcache.node.memory.exemptions import certain_deletes, may_free, retries_jobs, takes_lock
+from raftcache.node.memory.exemptions import (
+    certain_deletes,
+    grows_by_deadlines_only,
+    may_free,
+    needs_disk_space,
+    only_delivers,
+    retries_jobs,
+    takes_lock,
+)
 from raftcache.node.memory.job_share import JobShare
 from raftcache.node.memory.key_usage import KeyUsage
 from raftcache.node.memory.ledger import Ledger, reserve_bytes
 from raftcache.settings import LimitSettings
 from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
-from raftcache.store.collections.actions import Deliver, Pop
+from raftcache.store.collections.actions import Deliver, Pop, Push
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 from tests.raftcache.store.elements import Store
@@ -75,6 +84,7 @@ TABLE = [
     (SET, {"chosen": {SET.key: N}}, Wait("evicted_key")),
     (SET, {"has_flushed_keys": True, "evictable": N}, Wait("flush")),
     (SET, {"has_flushed_keys": True, "free": N}, FITS),
+    (SET, {"has_flushed_keys": True, "free": -1, "growth": 0}, Admit("fits", 0)),
     # Copies and appends
     (SET, {"free": N, "rewritten": REWRITTEN_BYTES_MAX}, FITS),
     (SET, {"rewritten": REWRITTEN_BYTES_MAX + 1}, Refuse("rewrites", REWRITTEN_BYTES_MAX + 1)),
@@ -103,6 +113,8 @@ TABLE = [
     (GROUP_SWAP, {}, Admit("fits", 0, {b"old"})),
     (GROUP_SWAP, {"has_writes": True}, BEHIND),
     (c.Group((), (SET,)), {"has_writes": True}, FULL),
+    (c.Group((), (SET, SET)), {"has_writes": True, "growth": 2 * N}, BEHIND),
+    (c.Group((), (SET, c.Delete(b"unapplied"))), {"has_writes": True}, BEHIND),
     # The limit of the job databases
     (SET, IN_JOBS | {"job_room": N}, FITS),
     (SET, IN_JOBS | {"job_room": N, "free": 0}, FULL),
@@ -178,11 +190,21 @@ def test_consumers_of_job_databases_leave_the_reserve_to_locks(monkeypatch):
         (takes_lock, c.Group((), (LOCK, c.Set(b"old", SET.value + b"x"))), False),
         (retries_jobs, c.Set(job_key(QUEUE, JOBS, 2), RETRY.value), False),
         (retries_jobs, c.Set(job_key(QUEUE, DATA, 1), RETRY.value), False),
+        (retries_jobs, c.SetWithOptions(RETRY.key, RETRY.value, None, False, None), False),
         (retries_jobs, c.Set(RETRY.key, b"no state"), False),
         (retries_jobs, c.Group((), (RETRY, SET)), False),
         (may_free, c.Delete(b"new"), True),
         (may_free, c.Set(b"old", b""), True),
+        (may_free, c.Group((), (SET, c.Set(b"old", b""))), True),
         (may_free, SET, False),
+        (grows_by_deadlines_only, c.Set(b"old", SET.value), True),
+        (grows_by_deadlines_only, c.Set(b"old", SET.value + b"x"), False),
+        (needs_disk_space, c.Expire(b"old", 1), False),
+        (needs_disk_space, LOCK, False),
+        (needs_disk_space, c.Set(b"old", b""), True),
+        (needs_disk_space, SWAP, True),
+        (needs_disk_space, c.Txn((), (c.Delete(b"old"), c.Set(b"new", bytes(49))), ()), False),
+        (needs_disk_space, c.Txn((), (), (SET,)), False),
     ],
 )
 def test_what_an_exemption_covers(rule, command, result):
@@ -192,3 +214,23 @@ def test_what_an_exemption_covers(rule, command, result):
 def test_a_delete_is_not_certain_beside_another_branch_or_a_write_of_its_key():
     assert not certain_deletes(c.Txn((), SWAP.then, (SET,)))
     assert not certain_deletes(c.Txn((), (c.Delete(SET.key), SET), ()))
+
+
+def test_no_other_write_passes_as_a_delivery():
+    assert not only_delivers(c.Group((), (DELIVERY, SET)))
+    assert not only_delivers(c.CollectionWrite(b"jobs", "list", Push([b"job"]), False))
+
+
+@pytest.mark.parametrize("value", [b"holder", b"data"])
+def test_a_fenced_write_belongs_to_a_lock_only_if_it_names_the_holder(value):
+    command = c.Fenced(key=b"holder", create_rev=1, op=c.Set(b"new", value))
+
+    assert takes_lock(command, full_ledger().node.store) == (value == b"holder")
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_a_full_disk_accepts_a_shrinking_write_up_to_the_limit_of_rewrites(monkeypatch, excess):
+    monkeypatch.setattr(exemptions, "REWRITTEN_BYTES_MAX", len(SET.value) - excess)
+    rename = c.Copy(b"old", b"o", move=True, replace=True)
+
+    assert needs_disk_space(rename, full_ledger().node.store) == bool(excess)

@@ -13,6 +13,7 @@ from raftcache.node.memory.memory_alarms import CACHE, JOB_SHARE, WORKERS_RESERV
 from raftcache.node.memory.quota import GROWTH_MAX, JOB_RESERVE_VERSION, Quota
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.settings import JOB_SHARE_SETTING, LimitSettings
+from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 from tests.raftcache.store.elements import Store
 from tests.raftcache.store.snapshots import at
@@ -236,8 +237,9 @@ def test_a_reserve_is_saved_once_and_only_while_the_log_accepts_it():
     leader.offer(put(JOBS + b"a"), kind="worker")
     leader.apply()
 
-    for has_room, entries in ((False, 0), (True, 1), (True, 1)):
-        leader.node.has_room = has_room
+    for obstacle, entries in (("full disk", 0), ("transfer", 0), (None, 1), (None, 1)):
+        leader.node.has_room = obstacle != "full disk"
+        leader.node.raft.accepts_proposals = obstacle != "transfer"
         leader.quota.save_job_reserves(leader.propose)
         assert len(leader.entries) == entries
 
@@ -313,7 +315,101 @@ def test_a_request_that_rewrites_too_much_may_be_split_by_its_client(monkeypatch
     monkeypatch.setattr(admission, "REWRITTEN_BYTES_MAX", 1)
     leader = Leader(keys=1)
 
-    assert leader.offer(c.Copy(b"0", b"a", move=False, replace=True)) == "refused"
+    assert leader.offer(c.Copy(b"0", b"a", move=False, replace=True), frame=b"") == "refused"
 
     (_, code, _), fields = leader.node.replies.refuse.call_args
     assert (code, fields) == ("too_large", {"in_operation": False})
+
+
+@pytest.mark.parametrize(("version", "outcome"), [(2, "admitted"), (3, "refused")])
+def test_the_limit_applies_from_the_first_version_that_can_evict(version, outcome):
+    leader = Leader(keys=12, version=version, eviction="allkeys-lru")
+
+    assert leader.quota.evict_excess(leader.propose) == (version == 3)
+    assert leader.offer(put(b"a", 20 * SIZE)) == outcome
+
+
+def test_a_write_that_fits_easily_does_not_overtake_a_waiting_write_of_its_turn():
+    leader = Leader(keys=0, eviction="allkeys-lru")
+    leader.offer(put(b"a"))
+    leader.quota.admit([Mock(frame=bytes(SIZE), request=Mock(command=put(b"b", 8 * SIZE)))])
+
+    assert leader.offer(c.Delete(b"b"), frame=b"") == "waits"
+
+
+@pytest.mark.parametrize("is_same_entry", [False, True])
+def test_writes_share_an_entry_again_after_they_have_waited_for_an_earlier_write(is_same_entry):
+    leader = Leader()
+    first, later = swap(b"0", b"a"), [c.Delete(b"0"), c.Delete(b"1")]
+    if is_same_entry:
+        leader.offer(first, *later)
+    else:
+        leader.offer(first)
+        leader.offer(*later)
+    leader.apply()
+
+    assert leader.offer(*later) == "admitted admitted"
+
+
+def test_above_a_lowered_limit_writes_use_what_was_evicted_for_them_only_once(monkeypatch):
+    leader = Leader(keys=20, eviction="allkeys-lru")
+    evict = leader.ledger.evict
+    monkeypatch.setattr(leader.ledger, "evict", lambda _, kept: evict(SIZE, kept))
+
+    outcomes = [leader.offer(put(key, 2 * SIZE)) for key in (b"a", b"a", b"b", b"b")]
+
+    assert outcomes == ["waits", "admitted", "waits", "admitted"]
+
+
+def test_evictions_for_an_abandoned_write_do_not_let_a_later_write_exceed_the_limit(monkeypatch):
+    leader = Leader(eviction="allkeys-lru")
+    evict = leader.ledger.evict
+    monkeypatch.setattr(leader.ledger, "evict", lambda _, kept: evict(SIZE, kept))
+
+    outcomes = list(map(leader.offer, [put(b"a", 2 * SIZE), put(b"b"), put(b"c", 2 * SIZE)]))
+
+    assert outcomes == ["waits", "admitted", "waits"]
+
+
+@pytest.mark.parametrize("unknown", ["earlier term", "flush"])
+def test_no_key_is_evicted_while_the_excess_is_unknown(monkeypatch, unknown):
+    leader = Leader(keys=9, eviction="allkeys-lru")
+    if unknown == "flush":
+        monkeypatch.setattr(StateMachine, "has_flushed_keys", True)
+    else:
+        leader.propose([c.Delete(b"0")])
+
+    assert leader.quota.evict_excess(pytest.fail)
+
+
+def test_nothing_is_saved_for_an_unused_reserve_or_before_earlier_terms_are_applied():
+    leader = Leader(keys=12)
+    leader.quota.save_job_reserves(pytest.fail)
+    leader.offer(put(JOBS + b"a"), kind="worker")
+    leader.node.raft.current_term += 1
+
+    leader.quota.save_job_reserves(pytest.fail)
+
+
+def test_the_reserve_of_locks_moves_with_the_limit_but_not_with_data_inside_it():
+    leader = Leader(keys=7)
+    assert leader.begin_entry().update_lock_reserve() == 2 * SIZE
+
+    for key, size, room in ((b"a", SIZE + 400, 600), (b"b", 600, 0), (b"c", 500, SIZE)):
+        at(leader.store, 1, put(key, size))
+        assert leader.begin_entry().update_lock_reserve() == room
+
+    leader.set_limit(16 * SIZE)
+    assert leader.begin_entry().update_lock_reserve() == 18 * SIZE - leader.store.data_bytes
+
+
+def test_an_expiry_does_not_free_memory_that_an_unapplied_entry_needs_again():
+    leader = Leader()
+    leader.begin_entry()
+    leader.propose([c.Delete(b"0")])  # Like an expiry, it is not in the ledger.
+    leader.offer(put(b"0"))
+    assert leader.begin_entry().free == 0
+
+    leader.apply()
+
+    assert leader.begin_entry().free == 0

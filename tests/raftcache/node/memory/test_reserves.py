@@ -118,6 +118,7 @@ def test_a_reserve_is_saved_if_the_next_leader_could_not_derive_it(
 ):
     reserve = reserve_after(node, (LIMIT, 0), (limit, used))
     room = reserve.room(kind, 0)
+    reserve.room(None, 0)
 
     changes = reserve.unsaved_changes()
 
@@ -182,3 +183,10 @@ def test_only_what_a_write_adds_to_job_databases_counts_towards_their_share(node
     assert share.growth(Group((), (job, shorter, other))) == size
     assert (share.growth(job, 7), share.growth(other, 7)) == (size + 7, 0)
     assert share.total_of({b"job1": 3, b"cached": 5}) == 3
+
+
+@pytest.mark.parametrize("value", [b"text", ["a collection"]])
+def test_a_saved_reserve_that_a_client_has_overwritten_is_ignored(node, value):
+    node.store.find.return_value = SimpleNamespace(value=value)
+
+    assert reserve_after(node, (LIMIT, LIMIT)).room("worker", 0) == SIZE
