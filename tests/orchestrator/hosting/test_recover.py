@@ -67,8 +67,9 @@ def answering(name, role="follower", applied=None):
     return node(name, state="behind", applied=applied, status=status)
 
 
-def run(paths, confirm=lambda _: None):
-    return recover.recover_cluster(paths, confirm, print)
+def run(paths, confirm=None):
+    """Recover the cluster. By default, a second question fails the test."""
+    return recover.recover_cluster(paths, confirm or Mock(side_effect=[None]), print)
 
 
 def interrupt_before(paths, step):
@@ -210,6 +211,7 @@ def test_the_snapshot_of_a_node_that_may_have_diverged_is_not_used(paths, folder
 
     snapshots = {each["node"]: each["snapshot_index"] for each in findings["folders"]}
     assert snapshots.keys() == {*NAMES, folder}
+    assert [each["damaged"] for each in findings["folders"]].count(False) == 1 + is_used
     assert (bool(snapshots[folder]), findings["index"]) == (is_used, last_index())
 
 
@@ -340,3 +342,14 @@ def test_a_rebuilt_state_takes_the_name_of_the_cluster_but_another_name_is_refus
     save(paths, replace(state, cluster=""))
     run(paths)
     assert load(paths).cluster == state.cluster
+
+
+def test_an_undo_keeps_the_folder_of_a_node_that_was_also_copied_back(paths):
+    interrupt_before(paths, "bootstrap_nodes")
+    shutil.copytree(paths.recovery_snapshot.with_name("n3"), paths.data("n3"))
+    paths.recovery_snapshot.with_name("n3").joinpath("notes").touch()
+
+    undo_outdated_recovery(paths, print)
+
+    assert {file.name for file in paths.data("n3").iterdir()} == {*files_of("n3", 1), "notes"}
+    assert list(paths.nodes.glob("all.damaged-*/n3/identity"))

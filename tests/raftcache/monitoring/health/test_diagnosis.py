@@ -190,6 +190,7 @@ RESCUE = "snapshot save rescue.snapshot --from {} && down && up && import rescue
         ("killed killed killed", "start n1,n2,n3", "up"),
         ("joining joining joining", "recover", "down && up"),
         ("joining paused killed", "start n3 && resume n2", "resume n2"),
+        ("5 silent killed killed", "start n3,n4", RESCUE("n1")),
         ("joining silent killed", "start n3", "logs n2"),
         ("5 9 killed killed killed", "start n3,n4,n5", RESCUE("n2")),
         ("9 5 joining joining joining", "recover", RESCUE("n1")),
@@ -321,3 +322,38 @@ def test_a_node_is_replaced_only_if_the_others_can_commit_that(count, changes, c
 @pytest.mark.parametrize(("term", "keeps_leader"), [(3, True), (4, False)])
 def test_a_node_in_a_later_term_does_not_follow_the_leader(term, keeps_leader):
     assert diagnosed(3, n2={"term": term}).keeps_leader(["n1", "n2"]) == keeps_leader
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "reason"),
+    [
+        (
+            {"durability": "memory"},
+            answering("n2", role="joining"),
+            "n2 and n3 had their data only",
+        ),
+        ({}, Observation("n2", "killed", lost_state=True), "n2 lost its state"),
+        (NO_SNAPSHOT | {"leader": {"id": "n3"}}, answering("n2"), "n2 lacks the newest entries"),
+    ],
+)
+def test_one_report_is_enough_to_show_that_a_majority_is_lost(first, second, reason):
+    nodes = [answering("n1", **first), second, Observation("n3", "damaged")]
+
+    assert reason in Diagnosis(nodes, None, is_local=True).missing_majority().reason
+
+
+def test_a_node_that_is_only_behind_is_no_problem_of_the_data():
+    assert not diagnosed(3, leader=None, n1={"last_index": 60}).data_problems()
+
+
+def test_no_repair_is_advised_that_cannot_work():
+    alarms = [log_deleted(["wal"], "the disk is full"), snapshot_lost(4)]
+
+    assert not diagnosed(3, n2={"alarms": alarms}).advice()
+    assert not diagnosed(3, is_local=False, n1=LOST_BY_N2).advice()
+
+
+def test_a_majority_that_answers_knows_the_voters_better_than_the_observer():
+    nodes = observed(5, None, everyone={"voters": NAMES}, n3="killed", n4="killed", n5="killed")
+
+    assert Diagnosis(nodes, None, is_local=True).missing_majority() is None

@@ -351,24 +351,39 @@ def test_writes_share_an_entry_again_after_they_have_waited_for_an_earlier_write
     assert leader.offer(*later) == "admitted admitted"
 
 
-def test_above_a_lowered_limit_writes_use_what_was_evicted_for_them_only_once(monkeypatch):
-    leader = Leader(keys=20, eviction="allkeys-lru")
+def evict_one_key_per_turn(leader, monkeypatch):
     evict = leader.ledger.evict
     monkeypatch.setattr(leader.ledger, "evict", lambda _, kept: evict(SIZE, kept))
+
+
+def test_above_a_lowered_limit_writes_use_what_was_evicted_for_them_only_once(monkeypatch):
+    leader = Leader(keys=20, eviction="allkeys-lru")
+    evict_one_key_per_turn(leader, monkeypatch)
 
     outcomes = [leader.offer(put(key, 2 * SIZE)) for key in (b"a", b"a", b"b", b"b")]
 
     assert outcomes == ["waits", "admitted", "waits", "admitted"]
 
 
-def test_evictions_for_an_abandoned_write_do_not_let_a_later_write_exceed_the_limit(monkeypatch):
+def test_within_the_limit_earlier_evictions_do_not_let_a_write_exceed_it(monkeypatch):
     leader = Leader(eviction="allkeys-lru")
-    evict = leader.ledger.evict
-    monkeypatch.setattr(leader.ledger, "evict", lambda _, kept: evict(SIZE, kept))
+    evict_one_key_per_turn(leader, monkeypatch)
 
-    outcomes = list(map(leader.offer, [put(b"a", 2 * SIZE), put(b"b"), put(b"c", 2 * SIZE)]))
+    assert leader.offer(put(b"a", 500), put(b"b", 500)) == "admitted admitted"
+    assert leader.offer(put(b"c", 1_500)) == "waits"
 
-    assert outcomes == ["waits", "admitted", "waits"]
+
+def test_writes_stay_in_one_entry_while_evictions_advance(monkeypatch):
+    leader, writes = Leader(eviction="allkeys-lru"), [put(b"a", 2 * SIZE), c.Delete(b"0")]
+    evict_one_key_per_turn(leader, monkeypatch)
+
+    assert [leader.offer(*writes) for _ in range(2)] == ["waits waits", "admitted admitted"]
+
+
+def test_job_databases_without_a_share_are_limited_only_by_the_cache():
+    leader = Leader(keys=0)
+
+    assert leader.offer(put(JOBS + b"a", 8 * SIZE), put(JOBS + b"b")) == "admitted refused"
 
 
 @pytest.mark.parametrize("unknown", ["earlier term", "flush"])
