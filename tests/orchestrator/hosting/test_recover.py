@@ -353,3 +353,13 @@ def test_an_undo_keeps_the_folder_of_a_node_that_was_also_copied_back(paths):
 
     assert {file.name for file in paths.data("n3").iterdir()} == {*files_of("n3", 1), "notes"}
     assert list(paths.nodes.glob("all.damaged-*/n3/identity"))
+
+
+def test_an_undo_deletes_no_file_of_the_user(paths):
+    put(paths, "n3/notes", {"plan.txt": b"text"})
+    interrupt_before(paths, "bootstrap_nodes")
+    put(paths, "n2", files_of("n2"))
+
+    undo_outdated_recovery(paths, print)
+
+    assert list(paths.nodes.rglob("plan.txt"))
