@@ -3,6 +3,7 @@
 import pytest
 
 from raftcache.node.leadership.replay import REPLAY_TIMEOUTS, ReplayWatch
+from raftcache.raft.core import Raft
 from tests.support.simulated_nodes import elected, fill, pause_disk
 
 
@@ -98,3 +99,25 @@ def test_a_long_turn_counts_with_its_duration():
         server.now_ms += turn_ms
         watch.on_tick()
         assert server.raft.state.is_replaying is is_replaying
+
+
+@pytest.mark.parametrize("dead_count", [0, 1])
+def test_a_session_survives_a_start_with_a_long_replay(monkeypatch, dead_count):
+    cluster, leader, followers = elected()
+    session = cluster.ask(leader, "session_open", ttl_ms=3_000)["session"]
+    names = [leader, *followers]
+    for name in names:
+        cluster.kill(name)
+
+    with monkeypatch.context() as replay:
+        replay.setattr(Raft, "_take_committed", lambda _: ())
+        replay.setattr(Raft, "has_unapplied", False)
+        for name in names[dead_count:]:
+            cluster.start(name)
+        cluster.run_ms(10_000)
+        assert state_of(cluster, cluster.leader()).is_replaying
+
+    leader = cluster.elect()
+    assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
+    cluster.run_ms(3_500)
+    assert not cluster.ask(leader, "session_keepalive", session=session)["ok"]
