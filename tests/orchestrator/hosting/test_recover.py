@@ -363,3 +363,10 @@ def test_an_undo_deletes_no_file_of_the_user(paths):
     undo_outdated_recovery(paths, print)
 
     assert list(paths.nodes.rglob("plan.txt"))
+
+
+def test_the_latest_of_several_unfinished_recoveries_is_reported(paths):
+    kept = run(paths).kept
+    shutil.copytree(kept, paths.nodes / "all.damaged-19700101T000000-ffff")
+
+    assert run(paths, pytest.fail).kept == kept

@@ -1,7 +1,10 @@
 """Learners catch up in rounds before they vote (thesis §4.2.1, Figure 4.5)."""
 
+import pytest
+
 from raftcache.raft.core import Raft
 from raftcache.raft.messages import AppendEntriesResponse, InstallSnapshotResponse
+from raftcache.raft.state import ProgressState
 from raftcache.raft.types import Index, RaftOptions
 
 from .builders import rejection, success, tick, turn
@@ -128,3 +131,14 @@ def test_unknown_peer_is_not_caught_up() -> None:
     turn(raft, AppendEntriesResponse("n2", "n1", 9, success=False, prev_log_index=0, match_index=0))
 
     assert not raft.is_caught_up("n2")
+
+
+@pytest.mark.parametrize("state", ProgressState)
+def test_only_a_learner_that_gets_new_entries_at_once_is_caught_up(state) -> None:
+    raft = with_learner()
+    answer(raft, last_of(raft))
+    tick(raft, 1)
+
+    raft.state.progress["n4"].state = state
+
+    assert raft.is_caught_up("n4") == (state is ProgressState.REPLICATE)

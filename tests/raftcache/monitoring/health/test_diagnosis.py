@@ -357,3 +357,29 @@ def test_a_majority_that_answers_knows_the_voters_better_than_the_observer():
     nodes = observed(5, None, everyone={"voters": NAMES}, n3="killed", n4="killed", n5="killed")
 
     assert Diagnosis(nodes, None, is_local=True).missing_majority() is None
+
+
+@pytest.mark.parametrize(
+    ("second", "voters"), [({}, 3), ("killed", 4), ({"role": "joining"}, 4), ({"joins": True}, 4)]
+)
+def test_only_nodes_that_answer_and_can_vote_confirm_the_voters(second, voters):
+    absent = {"n3": "killed", "n4": "killed"}
+
+    diagnosis = diagnosed(4, leader=None, everyone={"voters": NAMES}, n2=second, **absent)
+
+    assert len(diagnosis.voters.everyone) == voters
+
+
+@pytest.mark.parametrize(
+    ("name", "joins", "leader", "is_usable"),
+    [
+        ("n3", True, None, False),
+        ("n3", False, None, True),
+        ("n4", True, None, True),
+        ("n3", True, "n1", True),
+    ],
+)
+def test_only_a_replaced_voter_without_a_leader_counts_as_lost(name, joins, leader, is_usable):
+    diagnosis = diagnosed(4, leader=leader, everyone={"voters": NAMES}, **{name: {"joins": joins}})
+
+    assert (name in diagnosis.can_vote) == is_usable

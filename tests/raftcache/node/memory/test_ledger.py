@@ -428,3 +428,28 @@ def test_an_expiry_does_not_free_memory_that_an_unapplied_entry_needs_again():
     leader.apply()
 
     assert leader.begin_entry().free == 0
+
+
+def test_the_largest_size_of_a_key_that_an_unapplied_entry_relies_on_stays_reserved():
+    leader = Leader()
+    leader.begin_entry()
+    leader.propose([put(b"0", 500)])
+    leader.propose([c.Delete(b"0")])
+
+    for size in (SIZE, 500):
+        assert leader.offer(put(b"0", size)) == "admitted"
+        leader.apply()
+
+    assert leader.begin_entry().free == 0
+
+
+@pytest.mark.parametrize(("lock_bytes", "room"), [(500, 1_500), (SIZE, 1_500), (SIZE + 1, 1_499)])
+def test_only_locks_beyond_their_own_reserve_take_memory_from_workers(lock_bytes, room):
+    leader = Leader()
+    at(leader.store, 1, c.OpenSession(1_000))
+    lock = c.SetWithOptions(b"lock", b"", None, False, 1)
+    at(leader.store, 1, replace(lock, value=bytes(lock_bytes - lock.growth(EMPTY))))
+
+    writes = [put(JOBS + b"a", size) for size in (room + 1, room)]
+
+    assert leader.offer(*writes, kind="other") == "refused admitted"
