@@ -75,6 +75,8 @@ def main() -> int:
     failed = run_pytest(options, for_pytest) + finish_static(checks)
     seconds = time.monotonic() - started
     what = "the tests you named" if for_pytest else MODES[options.mode].title
+    if options.mode == "default" and not for_pytest:
+        say("\nMost tests were left out. Also run `bin/test FOLDER` for your change, or use --all.")
     if failed:
         say(f"\nFAILED: {', '.join(failed)}  ({what}, {seconds:.0f} s)")
         return 1

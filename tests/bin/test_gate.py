@@ -146,6 +146,17 @@ def test_every_pattern_of_the_unit_tests_matches_a_file():
     assert [pattern for pattern in selection.UNIT_TESTS if not any(ROOT.glob(pattern))] == []
 
 
+@pytest.mark.parametrize("arguments", [[], ["--all"], ["tests/docs"]])
+def test_only_the_default_run_says_that_it_left_out_tests(monkeypatch, capsys, arguments):
+    monkeypatch.chdir(ROOT)
+    monkeypatch.setattr(sys, "argv", ["bin/test", *arguments])
+    monkeypatch.setattr(gate, "start_static", lambda _: {})
+    monkeypatch.setattr(gate, "run_pytest", lambda *_: [])
+
+    assert gate.main() == 0
+    assert ("left out" in capsys.readouterr().out) == (not arguments)
+
+
 def test_quick_is_an_alias_of_the_default_run():
     assert gate.parse(["--quick"]) == gate.parse([])
 
