@@ -103,7 +103,9 @@ def test_the_next(raft_cluster):
 @pytest.mark.parametrize(
     "conftest",
     [
-        "",
+        pytest.param(
+            "", marks=[pytest.mark.feature("package"), pytest.mark.feature("pytest fixture")]
+        ),
         'pytest_plugins = ["raftcache_orchestrator.testing"]',
         "from raftcache_orchestrator.testing import *",
         "from raftcache_orchestrator.testing import RaftCluster, raft_cluster",
@@ -220,7 +222,6 @@ def test_without_the_extra_a_command_says_what_to_install(
     assert "which is not installed\n  pip install 'raftcache[cluster]'\n" in done.stderr
 
 
-@pytest.mark.feature("package")
 def test_the_installed_command_line_starts_a_cluster(programs: Path, tmp_path: Path) -> None:
     """Its messages call it `raftcache`."""
     (tmp_path / "cluster.yaml").write_text("base_port: auto\nnodes: 1\n")

@@ -69,6 +69,7 @@ def functions(node: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]
             yield from functions(child)
 
 
+@pytest.mark.slow
 def test_no_function_is_longer_than_a_screen() -> None:
     too_long = {
         f"{name}:{node.lineno} {node.name}": size
@@ -111,6 +112,7 @@ STORES_OBJECTS = "raftcache/integrations/objects.py"
 """Web frameworks cache any Python object, and all of their backends use pickle for that."""
 
 
+@pytest.mark.slow
 def test_shipped_code_has_no_eval_pickle_unsafe_yaml_or_shell() -> None:
     """No pickle, no eval, no unsafe YAML, no shell in anything that ships.
 

@@ -43,7 +43,9 @@ INSTALLED = [
     page for page in WITH_COMMANDS if page.name in {"README.md", "install.md"} or scaled(1) > 1
 ]
 """It is the same program as in a clone, so only ``bin/test --full`` repeats all pages."""
-QUICK_START = {"README.md": pytest.mark.feature("quick start")}
+QUICK_START = {
+    "README.md": [pytest.mark.feature("quick start"), pytest.mark.feature("command line")]
+}
 
 
 class Reader:

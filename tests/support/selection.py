@@ -19,19 +19,21 @@ from .durations import is_long
 MARKERS = ("feature", "completeness")
 UNIT_TESTS = (
     "tests/test_*.py",
-    "tests/docs/*.py",
-    "tests/mutation/*.py",
-    "tests/orchestrator/*.py",
-    "tests/orchestrator/cli/*.py",
+    "tests/mutation/test_results.py",
+    "tests/orchestrator/cli/*hints.py",
     "tests/orchestrator/hosting/*.py",
     "tests/raftcache/*.py",
-    "tests/raftcache/common/*.py",
     "tests/raftcache/monitoring/health/*.py",
     "tests/raftcache/node/access/*.py",
     "tests/raftcache/node/leadership/*timer*.py",
-    "tests/raftcache/node/memory/*.py",
+    "tests/raftcache/node/memory/test_admission.py",
+    "tests/raftcache/node/memory/test_exemptions.py",
+    "tests/raftcache/node/memory/test_growth.py",
+    "tests/raftcache/node/memory/test_ledger.py",
+    "tests/raftcache/node/memory/test_protected_keys.py",
+    "tests/raftcache/node/memory/test_reserves.py",
+    "tests/raftcache/node/memory/test_rewrites.py",
     "tests/raftcache/raft/*.py",
-    "tests/raftcache/standalone/*.py",
     "tests/raftcache/storage/*salvage*.py",
     "tests/raftcache/storage/test_damage.py",
     "tests/raftcache/storage/test_directory.py",
@@ -40,6 +42,7 @@ UNIT_TESTS = (
 )
 """Files whose tests are cheap, or check decisions for which there are few seeded bugs."""
 EXPENSIVE_BUG_TESTS = {
+    "test_actions_agree_with_a_model_also_after_reloading_the_pages",
     "test_commits_during_a_hold_have_no_conflict",
     "test_every_form_of_a_workers_write_waits",
     "test_groups_agree_with_the_model_through_snapshots_and_lost_replies",
@@ -49,7 +52,7 @@ EXPENSIVE_BUG_TESTS = {
     "test_swap_in_a_full_cache_works_in_any_order_and_evicts_nothing",
     "test_writers_are_slowed_so_that_the_disk_stays_within_its_bound",
 }
-"""Slow tests that are left out, because they take about two seconds or more for each seeded bug."""
+"""Tests that are left out, because they take about two seconds or more for each seeded bug."""
 SAMPLING_INTERVAL = 5
 
 

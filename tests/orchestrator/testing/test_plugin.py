@@ -133,7 +133,6 @@ def temporary() -> Iterator[Path]:
         yield Path(folder)
 
 
-@pytest.mark.feature("pytest fixture")
 def test_a_suite_runs_its_tests_against_real_clusters(tmp_path: Path, temporary: Path) -> None:
     done = run_suite(tmp_path, SUITE, TMPDIR=str(temporary))
 

@@ -34,7 +34,6 @@ def running(shared):
     return shared
 
 
-@pytest.mark.feature("command line")
 def test_cluster_lifecycle_from_first_up_to_wipe(shell: Shell) -> None:
     code, out, _ = shell("up")
     assert code == 0
