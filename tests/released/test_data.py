@@ -193,7 +193,6 @@ def test_a_saved_snapshot_is_restored_without_the_keys_of_sessions(release, fold
             assert replies == [b":5\r\n", b"+OK\r\n", b":%d\r\n" % IN_3021_MS]
 
 
-@pytest.mark.sampled
 @pytest.mark.processes
 @pytest.mark.parametrize("release", releases_with(f"{EXPORTS[0]}.xz"))
 def test_exported_files_are_imported(release, tmp_path):

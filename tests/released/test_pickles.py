@@ -46,7 +46,6 @@ def test_every_public_class_that_holds_only_data_can_be_pickled():
         assert content_of(loaded) == content_of(instance)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["raftcache.client.Fence", "raftcache.client.recipes.LeaseLost"])
 def test_a_pickle_loads_in_a_process_that_has_imported_nothing(name):
     pickled = recorded(RELEASES[0], "pickles.json")[name]["instance"].encode("latin-1")

@@ -15,7 +15,6 @@ def is_new(command, reply):
     return name.encode() in COMMANDS and reply.startswith(f"-ERR '{name.lower()}' is not supported")
 
 
-@pytest.mark.sampled
 @pytest.mark.processes
 @pytest.mark.parametrize("release", releases_with("redis.json"))
 def test_replies_are_those_of_the_release(release, tmp_path):

@@ -74,7 +74,6 @@ def piped(target, *arguments, data=b""):
     return subprocess.run(command, input=data, env=environment, capture_output=True, check=True)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("target", "name"), [("local", "keys.jsonl"), ("remote", "keys.CSV")], indirect=["target"]
 )

@@ -29,7 +29,6 @@ def read(data, encoding=None):
     ]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("kind", FORMATS)
 @given(rows=ROWS)
 @example(rows=AWKWARD)
@@ -39,7 +38,6 @@ def test_exported_rows_are_read_back_unchanged(kind, rows):
     ]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("separator", ",;\t")
 @given(rows=ROWS)
 @example(rows=AWKWARD)

@@ -24,8 +24,6 @@ from tests.support.waiting import BOUND_S
 
 from .scripted import state_of
 
-pytestmark = pytest.mark.sampled
-
 MAIL = b"queue/mail/"
 COUNTER = MAIL + b"last~pinned"
 HOUR_MS = 3_600_000

@@ -15,8 +15,6 @@ from tests.support.waiting import BOUND_S
 
 from .scripted import state_of
 
-pytestmark = pytest.mark.sampled
-
 MAIL = b"queue/mail/"
 CACHE_BYTES = 2**21
 

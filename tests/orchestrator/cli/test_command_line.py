@@ -67,7 +67,6 @@ def test_no_arguments_print_usage_and_exit_64(capsys: Captured) -> None:
     assert printed.err.startswith("usage: bin/cluster")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("verb", ENTRIES)
 def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> None:
     with pytest.raises(SystemExit) as ended:

@@ -32,7 +32,6 @@ def variant():
     return "plain"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("call", "words"),
     [

@@ -259,7 +259,6 @@ def polls(store):
     return sum(it["op"] == "watch" and it["wait_ms"] > 1_000 for it in store.requests)
 
 
-@pytest.mark.sampled
 @HOLDERS
 @FOREVER_FOR_LOCKS
 def test_acquire_waits_whatever_the_timeout_of_its_object_is(client, store, name, value):
@@ -286,7 +285,6 @@ def test_an_object_with_the_timeout_minus_one_waits(client, store, name):
     assert client.finish(waiting) is not None
 
 
-@pytest.mark.sampled
 @HOLDERS
 def test_acquire_tries_once_if_no_time_is_left(client, store, name):
     made = holder(client, name)

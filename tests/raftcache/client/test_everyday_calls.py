@@ -37,8 +37,6 @@ from raftcache.client.requests.wire_format import error_of
 from tests.support.clients import connected
 from tests.support.waiting import BOUND_S, wait_until
 
-pytestmark = pytest.mark.sampled
-
 HOUR = timedelta(hours=1)
 OPTIONS = {"timeout": timedelta(seconds=BOUND_S), "session_ttl": HOUR, "codec": "json"}
 

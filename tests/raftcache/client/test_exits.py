@@ -9,7 +9,7 @@ from raftcache.client import Client
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 
-pytestmark = [pytest.mark.processes, pytest.mark.sampled]
+pytestmark = pytest.mark.processes
 
 START = """
 import asyncio, atexit, gc, multiprocessing, os, sys, threading

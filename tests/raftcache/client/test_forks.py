@@ -20,8 +20,6 @@ from tests.support.skips import needs_linux
 
 from .forking import fork_in_c, in_child
 
-pytestmark = pytest.mark.sampled
-
 
 @pytest.fixture(params=[os.fork, fork_in_c], ids=["python", "c"])
 def fork(request):

@@ -38,8 +38,6 @@ from tests.support.lost_requests import (
     check_lost_requests,
 )
 
-pytestmark = pytest.mark.sampled
-
 KEYS = {"a": b"1", "b": b"2", "c": b"3"}
 UNDONE = Promise(is_undone=True)
 COMPLETED = Promise(is_completed=True)

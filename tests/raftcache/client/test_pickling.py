@@ -47,7 +47,6 @@ def test_process_bound_objects_cannot_be_copied(kind, how):
         assert copy.deepcopy(held.fence) == held.fence
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("protocol", range(pickle.HIGHEST_PROTOCOL + 1))
 def test_a_session_with_a_lock_can_be_pickled(client, protocol):
     held = client.recipe("Lock", "l").acquire()

@@ -36,8 +36,6 @@ from tests.support.waiting import BOUND_S, wait_until
 
 from .forking import fork_in_c, in_child
 
-pytestmark = pytest.mark.sampled
-
 plain = pytest.mark.parametrize("variant", ["plain"])
 
 

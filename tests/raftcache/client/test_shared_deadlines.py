@@ -31,7 +31,6 @@ SHARED = {
 """Each case has a function that returns the method to call, and the result for a new key."""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("shared", SHARED)
 @pytest.mark.parametrize("order", ["short first", "long first"])
 @pytest.mark.parametrize("moment", ["together", "in flight"])

@@ -39,7 +39,6 @@ class Point(msgspec.Struct):
 POINTS = Codec(msgspec.json.encode, msgspec.json.Decoder(Point).decode)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("codec", "value", "stored"),
     [
@@ -62,7 +61,6 @@ def test_values_go_through_the_codec_and_back(kind, codec, value, stored):
         assert client.range("").items[0].value == value
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("value", "message"),
     [

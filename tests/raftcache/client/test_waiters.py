@@ -14,8 +14,6 @@ from tests.support.clients import connected
 from tests.support.key_events import KEY_EVENTS
 from tests.support.lost_requests import LONG_S, LossyNode
 
-pytestmark = pytest.mark.sampled
-
 LEASES = {"Lock": [], "Semaphore": [2], "Election": []}
 
 

@@ -179,7 +179,6 @@ def test_a_consumer_that_stops_anywhere_resumes_without_a_gap(client, store):
         assert stored == 3
 
 
-@pytest.mark.sampled
 def test_watch_from_a_future_revision_yields_no_older_events(client):
     """Also if the node has not reached that revision yet."""
     watch = client.watch(prefix="", from_rev=4)

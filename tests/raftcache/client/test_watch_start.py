@@ -32,7 +32,6 @@ def is_start(request):
     return request.get("key") == b"\0"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "write", [lambda cache: cache.set("k", "v"), queued_write, concurrent_writes, write_in_pipeline]
 )

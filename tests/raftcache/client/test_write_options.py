@@ -19,8 +19,6 @@ from raftcache.client import (
 from tests.support.fake_node import refusal
 from tests.support.memory_node import MemoryNode
 
-pytestmark = pytest.mark.sampled
-
 CREATING = {"set": ("1",), "write": ("1",), "add": ("1",), "incr": ()}
 WRITES = CREATING | {"delete": (), "expire": (9,), "incr_float": (1,), "append": ("1",)}
 WRITES |= {"copy": ("target",)}

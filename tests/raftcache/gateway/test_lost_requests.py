@@ -22,8 +22,6 @@ from tests.support.lost_requests import TIMEOUTS_S, LossyNode, Prepared, check_l
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.sampled
-
 FUTURE_S = 4_000_000_000
 WRITING = "return redis.call('incrby', KEYS[1], redis.call('get', 'b'))"
 READING = "return redis.call('get', KEYS[1])"

@@ -145,7 +145,6 @@ def answers(tmp_path_factory):
         yield [running.ask(*one.request[:3], **one.request[3]) for one in CONVERSATION]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("number", range(len(CONVERSATION)))
 def test_responses_are_those_of_the_release(answers, number):
     recorded, answer = CONVERSATION[number], answers[number]

@@ -37,7 +37,6 @@ def test_each_connection_learns_what_has_become_of_its_write(node, position):
             assert reply != b"-UNAVAILABLE" or stored not in node.contents()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("event", KEY_EVENTS, ids=str)
 def test_all_open_streams_and_watched_keys_see_a_change(node, event):
     with (

@@ -15,7 +15,7 @@ from raftcache.client.requests.durations import TTL_S_MAX
 from raftcache.integrations.objects import ObjectCache, seconds_of
 
 pytest_plugins = ["orchestrator.testing"]
-pytestmark = [pytest.mark.filterwarnings("ignore:Cache key"), pytest.mark.sampled]
+pytestmark = pytest.mark.filterwarnings("ignore:Cache key")
 MIB = 2**20
 
 

@@ -62,7 +62,6 @@ def test_any_other_name_only_warns(caplog, name):
     assert "option CACHE_ARGS has no effect" in caplog.text
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "options",
     [

@@ -55,7 +55,6 @@ def test_a_full_cache_refuses_more_elements(request_):
     assert weight(cluster, leader) == before
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "request_",
     [
@@ -90,7 +89,6 @@ def test_holding_and_returning_need_no_room():
     assert cluster.ask(leader, **read(b"list"))["members"] == ELEMENTS
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu"])
 def test_collections_are_evicted_whole_for_the_elements_of_others(policy):
     cluster, leader, _ = ready()

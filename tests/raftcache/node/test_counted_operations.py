@@ -8,7 +8,6 @@ GET, RANGE = {"op": "get", "key": b"a"}, {"op": "range", "prefix": b""}
 SET, STAT = {"op": "set", "key": b"a", "value": b"1"}, {"op": "stat", "key": b"a"}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("op", "field"), [("batch", "ops"), ("txn", "then")])
 @pytest.mark.parametrize(
     ("ops", "reads", "writes"),

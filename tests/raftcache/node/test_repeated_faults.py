@@ -73,7 +73,6 @@ def test_node_rejoins_with_a_new_incarnation_after_each_disk_loss() -> None:
     assert f"{other}#1" in found
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("checks", [0, 12])
 def test_state_divergence_is_detected_after_any_number_of_passed_checks(
     checks: int, monkeypatch: pytest.MonkeyPatch

@@ -81,7 +81,6 @@ def test_every_role_and_every_operation_is_tested():
     assert set(REQUESTS) == set(REQUEST_WIRES)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("encode", ENCODINGS, ids=["json", "msgpack"])
 @pytest.mark.parametrize("role", ALLOWED)
 def test_a_credential_allows_exactly_the_operations_of_its_role(role, encode):
@@ -123,7 +122,6 @@ def test_the_role_read_cannot_write_in_a_batch_or_with_options(op, encode):
             assert is_allowed(cluster, leader, "read", encode(request)) == (op in READING), request
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("client_role", "socket", "role"),
     [

@@ -79,7 +79,6 @@ def test_frame_from_an_unknown_sender_is_counted_and_dropped(
     assert counter(cluster, "n1") is None
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "data",
     [

@@ -220,7 +220,6 @@ def refusal(frame: bytes) -> Refused:
     return caught.value
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("codec", [msgspec.json, msgspec.msgpack], ids=["json", "msgpack"])
 @pytest.mark.parametrize(("fields", "code", "message"), TABLE)
 def test_invalid_request_error_names_the_problem(

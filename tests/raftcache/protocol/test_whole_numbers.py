@@ -87,7 +87,6 @@ def sample(kind, choice):
     return None if isinstance(kind, inspect.NoneType) else others.get(type(kind), "x")
 
 
-@pytest.mark.sampled
 @ENCODINGS
 @pytest.mark.parametrize("op", REQUEST_WIRES)
 def test_every_integer_field_of_every_request_takes_a_float(op, codec):
@@ -121,7 +120,6 @@ def test_every_integer_of_every_action_and_rule_takes_a_float(kind, codec):
             assert repr(found) == repr(codec.decode(codec.encode(value), type=kind))
 
 
-@pytest.mark.sampled
 @ENCODINGS
 @pytest.mark.parametrize("request_", REQUESTS, ids=lambda request: request["op"])
 def test_a_request_has_the_same_command_and_digest_with_floats(request_, codec):

@@ -67,7 +67,6 @@ def test_a_backup_has_the_size_of_the_data_and_the_position_of_its_snapshot(snap
         assert load_keyspace(backup, lambda *_: None).keys_after(None, 99) == KEYS
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("offset", [20, 1_000, -1_000, -10])
 def test_damage_is_noticed_also_in_the_parts_that_are_left_out(snapshot, tmp_path, offset):
     damaged = bytearray(snapshot)

@@ -27,8 +27,6 @@ from .builders import (
     segment_path,
 )
 
-pytestmark = pytest.mark.sampled
-
 
 def opened(disk: ScriptedDisk, *, segment_bytes: int = 4096) -> Wal:
     make(DIRECTORY, disk, segment_bytes=segment_bytes)

@@ -125,7 +125,6 @@ class _LyingDisk(ScriptedDisk):
                 del self._durable_names[name]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("lies_about", ["files", "names"])
 def test_same_power_cuts_lose_data_if_fsync_does_nothing(
     lies_about: str, monkeypatch: pytest.MonkeyPatch
@@ -208,7 +207,6 @@ class _Installing:
         return (self.tail if self.matching else self.index) + 1
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("tail", [0, 4, 8, 9, 20])
 def test_a_crash_at_any_step_of_an_install_leaves_the_old_log_or_the_snapshot(tail: int) -> None:
     installing = _Installing(tail=tail, more=3)
@@ -234,7 +232,6 @@ def test_a_crash_at_any_step_of_an_install_leaves_the_old_log_or_the_snapshot(ta
     assert seen == {"snapshot", "log"}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("tail", [9, 20])
 def test_matching_snapshot_keeps_the_log_entries_after_it(tail: int) -> None:
     """Figure 13, rule 6."""

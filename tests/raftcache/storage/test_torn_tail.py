@@ -36,7 +36,6 @@ def disk_and_segment(entries: list[Entry] = ENTRIES) -> tuple[ScriptedDisk, byte
     return disk, disk.content(segment_path())
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("back", [1, 2, 3])
 def test_a_write_cut_at_any_byte_is_as_if_it_had_not_begun(back: int) -> None:
     disk, full = disk_and_segment(ENTRIES[: len(ENTRIES) + 1 - back])

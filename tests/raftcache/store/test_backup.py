@@ -258,7 +258,6 @@ def change_randomly(store, random):
     store(random.choice(changes))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(scaled(20)))
 def test_a_backup_restores_to_the_same_data_as_its_snapshot(seed):
     random = Random(seed)

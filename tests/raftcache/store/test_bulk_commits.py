@@ -96,7 +96,6 @@ def test_bulk_commit_equals_a_commit_key_by_key(seed, monkeypatch):
     assert contents(stores[0]) == contents(stores[1])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("count", "changes"), [(10_000, 10_000), (10_001, 1)])
 def test_only_a_commit_beyond_the_limit_is_left_out_of_the_history(count, changes):
     store = new_store()

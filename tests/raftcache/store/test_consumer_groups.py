@@ -63,7 +63,6 @@ def small_pages(monkeypatch):
     monkeypatch.setattr(tree, "CHILDREN_MAX", 3)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("slice_bytes", [256, 65_536])
 @pytest.mark.parametrize("seed", range(scaled(3)))
 def test_a_node_that_loads_snapshots_stays_equal(small_pages, seed, slice_bytes):

@@ -132,7 +132,6 @@ def test_the_index_shares_the_key_object_after_overwrites(together):
         assert set(map(id, timed)) == set(map(id, ordered))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("evicts", [False, True])
 def test_large_values_that_are_removed_together_are_freed_beyond_the_history(evicts):
     store, keys, size = StateMachine(), [b"%d" % number for number in range(200)], 256 * 1024

@@ -126,7 +126,6 @@ WITH_IDENTITIES = {"tree.py"}
 """It finds the pages that one action has replaced. Identities are only compared for equality."""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("path", sorted(STORE.rglob("*.py")), ids=lambda path: path.name)
 def test_store_source_uses_no_clock_randomness_or_floats(path: Path) -> None:
     imported: set[str] = set()

@@ -334,7 +334,6 @@ def test_snapshot_between_any_two_entries_continues_the_transaction(store, posit
     assert_same(store.machine, copy.machine)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("slice_bytes", [4_096, 2**21], ids=["page slices", "inline pages"])
 @pytest.mark.parametrize("is_list", [True, False], ids=["list", "sorted set"])
 def test_a_snapshot_stores_the_shared_pages_of_a_collection_once(store, is_list, slice_bytes):

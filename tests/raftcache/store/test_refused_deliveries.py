@@ -50,7 +50,6 @@ def test_deliveries_beyond_the_size_of_the_result_are_soon_refused_unexecuted(st
     assert executed.call_count < 10
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("op", "field"), [("group", "do"), ("batch", "ops")])
 @pytest.mark.parametrize("step", REFUSED.values(), ids=REFUSED)
 def test_actions_on_too_many_entries_are_soon_refused_unexecuted(

@@ -167,7 +167,6 @@ def test_snapshot_keeps_pre_images_only_for_unwritten_records(
     assert_same(restored([data for data in slices if data]), machine_of(numbered(100)))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "entries",
     [
@@ -192,7 +191,6 @@ def test_any_state_round_trips_within_the_slice_size(entries: list[Entry], bytes
     assert_is(restored(slices), model_of(entries))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("size", range(SLICE_BYTES_MIN - 120, SLICE_BYTES_MIN + 5))
 def test_values_around_the_slice_size_round_trip(size: int) -> None:
     machine = machine_of([[Set(b"a", b""), Set(b"b", b"v" * size), Set(b"c", b"")]])

@@ -32,8 +32,6 @@ from tests.support.effort import thinned
 
 from .snapshots import Entry, machine_of, restored, slices_of, small, tied, timed, with_end
 
-pytestmark = pytest.mark.sampled
-
 
 def restore_or_refuse(slices: list[bytes]) -> SnapshotError:
     """Return the refusal that restoring must end in."""

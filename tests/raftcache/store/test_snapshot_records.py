@@ -65,7 +65,6 @@ def altered(change):
     return with_end(*(change(one) if type(one) is RecordsWithDigests else one for one in slices))
 
 
-@pytest.mark.sampled
 @BOTH
 @pytest.mark.parametrize("slice_bytes", [256, 500, 65_536])
 @pytest.mark.parametrize("version", range(3, COMMAND_VERSION + 1))

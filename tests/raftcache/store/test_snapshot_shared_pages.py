@@ -66,7 +66,6 @@ CHANGES = {
 }
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("is_staged", [True, False], ids=["staged", "pre-image"])
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize("kind", COLLECTION_TYPES)

@@ -313,7 +313,6 @@ def distinct_page_bytes(keyspace):
     return sum({id(page): page.size for each in trees for page in each}.values())
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("slice_bytes", [4_096, 2**21], ids=["page slices", "inline pages"])
 @pytest.mark.parametrize("target", [OTHER, ELSEWHERE], ids=["renamed", "moved"])
 @pytest.mark.parametrize("how", ["staged", "staged copy", "committed", "deleted"])

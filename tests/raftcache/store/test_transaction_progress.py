@@ -60,7 +60,6 @@ def test_evictions_report_progress_while_they_save_pre_images(store):
     assert change <= FREED_ITEMS
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("ending", ENDINGS)
 def test_ended_transaction_is_freed_in_steps(store, ending):
     evict_old_keys(store)

@@ -314,7 +314,6 @@ def test_states_of_different_moments_never_show_what_raft_forbids(tab, per_ms):
         assert any(node["last_index"] >= leader["commit"] for node in followers)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("timeout_ms", "pause_ms"), [(0, 23_000), (2_000, 3_000)])
 def test_waiting_for_a_silent_node_does_not_postpone_the_next_poll(tab, timeout_ms, pause_ms):
     script = """async (timeoutMs) => {

@@ -37,7 +37,6 @@ def subjects_by_code(findings):
     return {problem.code: list(findings.subjects(problem)) for problem in findings.problems}
 
 
-@pytest.mark.sampled
 def test_every_difference_is_attributed_to_its_side(scratch):
     source, destination = Databases({0: dict.fromkeys(NAMES, b"old")}), Databases()
     findings = Findings(scratch)

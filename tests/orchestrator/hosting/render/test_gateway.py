@@ -155,7 +155,6 @@ def test_the_objects_of_the_gateways_do_not_depend_on_the_number_of_nodes():
     assert gateways(1) == gateways(3) == gateways(5) != ""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("target", "name", "checker"),
     [

@@ -106,7 +106,6 @@ def test_commands_work_beside_services(tmp_path, monkeypatch):
         assert shell.status("ok")["gateway"]["state"] == "ready"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("empty", ["", "\r"])
 @pytest.mark.parametrize(
     ("read", "name"),

@@ -17,8 +17,6 @@ from orchestrator.verification.bench.loads import (
 from raftcache.protocol.requests import decode_request
 from raftcache.settings import Limits
 
-pytestmark = pytest.mark.sampled
-
 LIMITS = Limits(value_bytes=16 * 1024 * 1024, request_bytes=64 * 1024 * 1024)
 
 

@@ -37,7 +37,6 @@ def test_a_correct_store_has_no_violation():
     assert violations_of_a_run() == set()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("name", "violation"), VIOLATIONS.items())
 def test_a_seeded_bug_is_found(name, violation):
     with Planted(bug_named(name)):

@@ -128,7 +128,6 @@ def test_search_agrees_with_trying_every_order(type_name):
     assert verdicts == {True, False}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("type_name", WHOLE_READS)
 def test_long_history_with_unknown_outcomes_needs_few_nodes(type_name):
     history = drawn_history(random.Random(1), type_name, 1_000, 0.02)

@@ -147,7 +147,6 @@ def one_after_another(*operations):
     )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("before", "right", "wrong"), CASES)
 def test_only_the_right_answer_is_accepted(before, right, wrong):
     accepted = judge(History(Header(), one_after_another(*before, right)))
@@ -203,7 +202,6 @@ class ProductRecording(Recording):
         return result.error, Result() if result.error else result
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("unknown", [0, 0.03, 0.2])
 def test_histories_of_the_product_are_valid(unknown):
     for seed in range(scaled(50)):

@@ -81,7 +81,6 @@ NOTICED = {"stale read": _later_known, "lost write": _older_seen, "double incr":
 MIXES = {"double incr": (("get", 2.0), ("incr", 3.0))}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("fault", NOTICED)
 @given(seed=SEEDS, nth=st.integers(1, 60), unknown=st.sampled_from([0.0, 0.1]))
 @PLANTED
@@ -94,7 +93,6 @@ def test_a_planted_fault_is_found(fault: str, seed: int, nth: int, unknown: floa
     assert check(history).verdict is Verdict.INVALID
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("fault", NOTICED)
 def test_planted_fault_in_a_long_history_shrinks_to_three_operations(fault: str) -> None:
     counting = fault == "double incr"

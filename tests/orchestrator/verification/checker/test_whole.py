@@ -29,7 +29,6 @@ def test_history_of_a_correct_store_is_valid(
     assert [one.sentence for one in checked.breaches] == []
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("fault", FAULTS)
 def test_faulty_store_is_detected(fault: str) -> None:
     """Not every history shows the fault."""

@@ -14,8 +14,6 @@ from orchestrator.verification.demo.lessons.run import run_lesson
 from orchestrator.verification.report.report import page_data
 from tests.support.reports import embedded
 
-pytestmark = pytest.mark.sampled
-
 pytest_plugins = ["tests.support.installed"]
 
 DAMAGE = {

@@ -54,7 +54,6 @@ def test_final_check_tolerates_a_node_lagging_behind_a_late_request(
     assert (revision_of(lagging), revision_of(first)) == (NEWEST_REV, NEWEST_REV + 2)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("back", [1, 5, 30])
 def test_final_check_detects_divergent_history(cluster: SimulatedCluster, back: int) -> None:
     past = cluster.process(cluster.names[-1]).server.store.keyspace.history._steps

@@ -9,8 +9,6 @@ from orchestrator.verification.simulation.profile import CALM
 from orchestrator.verification.simulation.run import RunOptions, run_seed
 from tests.support.reports import embedded
 
-pytestmark = pytest.mark.sampled
-
 
 @pytest.mark.slow
 @pytest.mark.parametrize(

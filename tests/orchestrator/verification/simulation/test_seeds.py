@@ -21,8 +21,6 @@ from tests.support.effort import scaled, thinned
 
 from .helpers import run_and_check
 
-pytestmark = pytest.mark.sampled
-
 SHORTER = RunOptions(changes={"events": 2_000})
 TESTED_ELSEWHERE = {"swarm", "no_faults", "watch", "overload", "bounded", "consumer_groups"}
 

@@ -69,7 +69,6 @@ def test_the_whole_trace_of_a_seed_has_every_message(capsys: Captured) -> None:
     assert "  AppendEntries(source=" in capsys.readouterr().out
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("changes", "durability"),
     [

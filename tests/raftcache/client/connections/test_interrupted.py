@@ -32,7 +32,6 @@ from .signals import Ctrl, interruptions, on_signal
 
 # Python warns of exceptions in destructors, and of objects that were only half constructed.
 pytestmark = [
-    pytest.mark.sampled,
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
 ]

@@ -16,8 +16,6 @@ from tests.support.memory_store import MemoryStore
 
 from ..recipes.actor import Actor
 
-pytestmark = pytest.mark.sampled
-
 
 def enter(store: MemoryStore, queue: Queue, timeout: float | None = None) -> Actor:
     return Actor(store, lambda: acquire(queue, timeout))

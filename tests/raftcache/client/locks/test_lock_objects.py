@@ -13,8 +13,6 @@ from tests.support.fake_node import Request, refusal
 from tests.support.memory_node import serving
 from tests.support.waiting import BOUND_S
 
-pytestmark = pytest.mark.sampled
-
 NAMES = pytest.mark.parametrize("name", ["Lock", "Semaphore", "Election"])
 
 

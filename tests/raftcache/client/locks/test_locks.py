@@ -69,7 +69,6 @@ def _checks(held: Held) -> bool:
     return True
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "look",
     [lambda held: held.at_risk, lambda held: held.lost, lambda held: not held.remaining, _checks],
@@ -83,7 +82,6 @@ def test_noticed_lock_loss_does_not_raise_at_the_end_of_the_block(client, look, 
             assert look(held)
 
 
-@pytest.mark.sampled
 def test_a_lock_is_acquired_after_the_cluster_has_ended_the_session(client, store):
     lock = client.recipe("Lock", "l")
     for _ in range(3):
@@ -164,7 +162,6 @@ def test_an_error_of_the_block_is_not_hidden_by_a_lost_lock(client):
     lock.__exit__(ZeroDivisionError, ZeroDivisionError(), None)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("is_released", [True, False])
 def test_only_a_release_spares_the_next_holder_the_delay(client, store, is_released):
     with client.recipe("Lock", "l", delay=600) as held:

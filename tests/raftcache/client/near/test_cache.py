@@ -27,8 +27,6 @@ from tests.raftcache.client.forking import fork_in_c, in_child
 from tests.support.fake_node import refusal
 from tests.support.waiting import BOUND_S, wait_until
 
-pytestmark = pytest.mark.sampled
-
 BLOCKING = pytest.mark.parametrize(("kind", "variant"), [("sync", "namespace")])
 LONG = 600
 NOWHERE = "tcp://127.0.0.1:1"

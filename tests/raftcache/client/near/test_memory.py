@@ -351,7 +351,6 @@ def test_proof_is_renewed_before_it_ends():
     assert world.memory.next_round() == ([], True)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(scaled(20)))
 def test_guarantees_hold_in_random_interleavings(seed):  # noqa: C901 - one branch per action
     """Reads, polls and renewals overlap with writes of others, own writes and lost histories."""

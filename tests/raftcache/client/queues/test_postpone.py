@@ -33,7 +33,6 @@ def worker(connect):
     return made
 
 
-@pytest.mark.sampled
 def test_job_keeps_its_place_and_its_only_attempt(worker):
     worker.queue.put("later")
 
@@ -58,7 +57,6 @@ def test_earlier_attempts_still_count(connect):
     assert (job.attempt, worker.queue.stats()) == (2, QueueStats(0, 0, 1))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("delay", [HOUR, timedelta(hours=1)])
 def test_job_waits_for_the_delay(worker, delay):
     worker.get().postpone(delay)

@@ -29,8 +29,6 @@ from tests.support.waiting import BOUND_S, async_wait_until
 
 from .queue_worker import Worker
 
-pytestmark = pytest.mark.sampled
-
 HOUR = 3_600
 plain = pytest.mark.parametrize("variant", ["plain"])
 lost_replies = pytest.mark.parametrize("variant", ["lost replies"])

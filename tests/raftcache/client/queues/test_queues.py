@@ -30,8 +30,6 @@ from tests.support.waiting import BOUND_S
 
 from .queue_worker import Worker
 
-pytestmark = pytest.mark.sampled
-
 
 @pytest.fixture
 def node(request):

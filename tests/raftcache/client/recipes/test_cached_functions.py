@@ -6,7 +6,6 @@ from raftcache.client import OverQuota
 from tests.support.fake_node import refusal
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("result", [{"x": 5}, None, 0, b""])
 def test_a_result_is_computed_once_and_an_exception_each_time(client, store, result):
     calls = []
@@ -27,7 +26,6 @@ def test_a_result_is_computed_once_and_an_exception_each_time(client, store, res
     assert [key.startswith(client._prefix + b"cached/") for key in store.values] == [True]
 
 
-@pytest.mark.sampled
 def test_invalidate_deletes_only_the_result_for_its_arguments(client):
     prices = {"tea": 1, "milk": 2}
     price = client.cached(prices.get)

@@ -86,7 +86,6 @@ def test_one_caller_computes_while_the_others_wait_for_its_result(store):
     assert set(store.values) == {key}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(scaled(60)))
 def test_in_any_order_a_result_is_computed_once(seed, store):
     chance, cache = random.Random(seed), caching()

@@ -56,7 +56,6 @@ def test_block_ends_with_an_error_although_the_key_was_written_again(client):
         lock.__exit__(None, None, None)
 
 
-@pytest.mark.sampled
 @PLAIN
 def test_one_request_checks_all_holders_and_their_listeners_keep_no_thread(client, node):
     seen = []

@@ -16,8 +16,6 @@ from tests.support.waiting import BOUND_S
 
 from .cache_keys import anything, key
 
-pytestmark = pytest.mark.sampled
-
 
 @pytest.fixture
 def cache():

@@ -132,7 +132,6 @@ VALUES = [
 ]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("value", VALUES, ids=repr)
 @pytest.mark.parametrize("annotation", ["Missing", "list[Missing] | None", "dt.missing", "1 +", T])
 def test_result_keeps_its_types_if_the_annotation_does_not_tell_them(annotation, value):
@@ -197,7 +196,6 @@ def load_module(monkeypatch, text, **names):
     return module
 
 
-@pytest.mark.sampled
 def test_functions_with_forward_references_are_cached(client, monkeypatch, store):
     def as_coroutine(function):
         @async_cached(client.inner, ttl=600, patience=BOUND_S)

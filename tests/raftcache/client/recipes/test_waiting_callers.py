@@ -36,7 +36,6 @@ def note_watches(client):
     return waiting
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("size", [None, 2**20 + 1, 5 * 2**20], ids=["raises", "value", "request"])
 def test_waiting_callers_run_at_the_same_time_if_no_result_is_stored(kind, size, node):
     calls = []
@@ -143,7 +142,6 @@ def computation(kind, node, monkeypatch):
         yield made
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("event", ["result", "exit", "invalidate"])
 def test_callers_that_wait_before_an_event_all_get_one_result(computation, event, other):
     first, *waiters = computation.begin(waiters=2)

@@ -65,7 +65,6 @@ def test_tasks_sharing_a_semaphore_release_only_their_own_permits(store):
         assert asyncio.run(main(nodes[0])) == [False, True]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", ["Lock", "Election"])
 def test_reacquiring_a_held_lock_raises_instead_of_deadlocking(client, name, store):
     """Also through another object of the same name. ``acquire`` with a timeout returns None."""
@@ -132,7 +131,6 @@ def test_a_lock_that_is_entered_in_a_block_may_outlast_it(store):
         assert store.values == {}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("error", [None, ZeroDivisionError()])
 def test_failed_release_is_retried_in_the_background(client, error, store):
     """The session stays, because other locks depend on it."""

@@ -73,7 +73,6 @@ def test_the_search_finds_other_clocks(source):
     assert uses_of_other_clocks(source)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("freeze", [freeze_time, time_machine.travel])
 @pytest.mark.parametrize("read", [clock.now_s, clock.since_boot_s, clock.now_ms])
 def test_a_freeze_changes_no_clock_of_the_client(freeze, read):

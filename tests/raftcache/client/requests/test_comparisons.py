@@ -11,8 +11,6 @@ from raftcache.client.requests.value_codecs import JSON, MSGPACK
 from tests.support.fake_node import Fields, Request, refusal
 from tests.support.memory_store import MemoryStore
 
-pytestmark = pytest.mark.sampled
-
 SPACED = b'{ "b": [1, 2],  "a": 1.0 }'
 
 

@@ -12,8 +12,6 @@ from tests.raftcache.gateway.route_roles import ADMINISTRATION, ALL, PARAMETERS,
 from tests.raftcache.gateway.tokens import TOKENS, gateway_with, write_tokens
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.sampled
-
 
 def refusals(running, token, wanted=ALL):
     """Request each route; return the status of those that are refused. HEAD must equal GET."""

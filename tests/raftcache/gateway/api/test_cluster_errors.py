@@ -17,7 +17,6 @@ from tests.support.waiting import wait_until
 KEY = "/api/v1/key/k"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("method", ["GET", "HEAD", "PUT", "DELETE"])
 @pytest.mark.parametrize(
     ("code", "status"),

@@ -59,7 +59,6 @@ def write(running, route, query, **headers):
     return running.ask(method, target, json.dumps(document).encode(), **headers)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("route", FENCED)
 def test_only_the_holder_of_the_lock_can_write(running, client, route):
     lock = client.lock("night & day")
@@ -76,7 +75,6 @@ def test_only_the_holder_of_the_lock_can_write(running, client, route):
         assert client.range("").items != before
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("route", FENCED)
 def test_an_incomplete_fence_is_refused(running, client, route):
     before = client.range("").items

@@ -28,7 +28,6 @@ DEFAULTS = {
 """The default Accept headers of common clients."""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("accept", DEFAULTS.values(), ids=DEFAULTS.keys())
 @pytest.mark.parametrize(
     "value",

@@ -68,7 +68,6 @@ def test_failed_jobs_are_listed_page_by_page(running, monkeypatch):
     )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("action", "waiting"), [("retry", 6), ("discard", 1)])
 def test_only_failed_jobs_are_changed(running, mail, monkeypatch, action, waiting):
     monkeypatch.setattr(jobs, "CHANGED_AT_ONCE", 3)

@@ -21,8 +21,6 @@ from tests.support.nodes import Nodes
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S, wait_until
 
-pytestmark = pytest.mark.sampled
-
 SCRIPT = "return redis.call('exists', 'a') + 7"
 DIGEST = hashlib.sha1(SCRIPT.encode(), usedforsecurity=False).hexdigest()
 NAMES = [b"", *(b"key%d" % number for number in range(7)), b"z" * 1_000]

@@ -75,7 +75,6 @@ def test_the_backlog_is_unknown_until_all_keys_are_counted(monkeypatch):
     assert collect(cluster, topics.queues()).longest is None
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
 def test_lengths_follow_every_change_while_the_keys_are_counted(seed, monkeypatch):
     monkeypatch.setattr(flushes, "LISTED_MAX", 2)
@@ -114,7 +113,6 @@ def test_lengths_follow_every_change_while_the_keys_are_counted(seed, monkeypatc
     assert checks > 50
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
 def test_the_totals_of_jobs_follow_every_change(seed):
     random = Random(seed)

@@ -30,7 +30,6 @@ FAILS = {"key": b"c", "field": "exists", "cmp": "=", "to": True}
 CLIENT = ClientOrigin(0, [b"\0client", b""])
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("at_leader", [True, False])
 @pytest.mark.parametrize(
     ("request_", "read", "written"),

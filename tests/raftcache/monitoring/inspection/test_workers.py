@@ -64,7 +64,6 @@ def test_workers_of_bullmq_count_for_their_list_and_workers_of_dramatiq_are_unkn
     assert jobs.workers() == {b"bull:a:wait": 2, b"bull:b:wait": 1, b"dramatiq:a": None}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("taking", [pop(CELERY), pop(CELERY, target=b"redis/15/taken", left=True)])
 def test_only_a_removal_serves_a_backlog(jobs, taking):
     jobs.write(push(CELERY, b"1", b"2"))
@@ -162,7 +161,6 @@ def test_the_warning_never_makes_a_cache_a_job_database(jobs):
     assert warning.endswith("\n  never_evict: [2, 14]")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("page", [b":1:page:%d", b"page:%d", b"views/%d"])
 @pytest.mark.parametrize(
     ("job", "result"),
@@ -182,7 +180,6 @@ def test_the_first_search_tells_a_cache_from_many_keys_of_the_jobs(page, job, re
     assert cache_databases.JobSearch().search(store.machine.keyspace, (), ())[0].has_cache
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("system", "name", "key_type", "element"), JOB_KEYS)
 @pytest.mark.parametrize("limit", ["SCANNED_KEYS", "EXAMINED_KEYS"])
 def test_a_key_is_found_among_others_until_it_is_deleted(

@@ -173,7 +173,6 @@ def has_joined(cluster: SimulatedCluster, name: str) -> None:
     cluster.run_until(lambda: cluster.process(name).is_open)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("profile", [MEMORY, Profile(durability="fsync")])
 def test_a_learner_gets_a_snapshot_when_the_log_is_gone(profile: Profile) -> None:
     cluster, leader, _ = joinable(profile=_snappy(profile))

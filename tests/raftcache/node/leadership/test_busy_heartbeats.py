@@ -58,7 +58,6 @@ def slowed(cluster, name, step_ms=STEP_MS, on_step=lambda: None):
     del cluster.watched["progress"]
 
 
-@pytest.mark.sampled
 @LONG_REQUESTS
 def test_a_busy_leader_is_not_replaced(request_):
     cluster, leader, _ = ready()

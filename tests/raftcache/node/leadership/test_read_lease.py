@@ -42,7 +42,6 @@ def replace_leader(cluster: SimulatedCluster, former: str) -> None:
     assert cluster.ask(cluster.leader(), "set", key="a", value="new")["ok"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("mode", "clock_ids", "reason"),
     [

@@ -30,7 +30,6 @@ def limit_bandwidth(cluster):
     return bulk_frames
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("is_forwarded", [False, True])
 @pytest.mark.parametrize("has_dead_node", [False, True])
 def test_a_large_value_causes_no_election(is_forwarded, has_dead_node):

@@ -13,8 +13,6 @@ from raftcache.store.machine import EXPIRED_MAX
 from tests.support.effort import thinned
 from tests.support.simulated_nodes import isolate, open_session, ready
 
-pytestmark = pytest.mark.sampled
-
 
 def put(cluster: SimulatedCluster, node: str, key: bytes, ttl_ms: int) -> None:
     reply = cluster.ask(node, "set", key=key, value=b"x", ttl_ms=ttl_ms)

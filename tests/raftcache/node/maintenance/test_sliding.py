@@ -11,8 +11,6 @@ from raftcache.raft.types import EntryKind
 from raftcache.store.model.commands import Touch, decode_commands
 from tests.support.simulated_nodes import lose, ready
 
-pytestmark = pytest.mark.sampled
-
 TTL_MS = 2_000
 
 

@@ -102,7 +102,6 @@ def write_past(cluster: SimulatedCluster, node: str, entries: int) -> None:
     fill(cluster, node, entries, size=1)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_node_with_diverged_state_stops(who: str) -> None:
     cluster, leader, others = elected()
@@ -235,7 +234,6 @@ def test_operations_of_version_5_wait_for_all_members(request_: dict[str, object
 LONG = b"k" * 1_025
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("version", [1, 5])
 @pytest.mark.parametrize(
     "request_",

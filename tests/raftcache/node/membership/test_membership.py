@@ -315,7 +315,6 @@ def test_a_removed_name_may_return_with_a_new_incarnation() -> None:
     assert f"{gone}#2" in settle(cluster)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("op", ["member_add", "member_replace", "member_remove", "member_change"])
 @pytest.mark.parametrize("same_name", [False, True])
 def test_a_change_that_is_asked_for_again_changes_nothing_more(op: str, same_name: bool) -> None:  # noqa: FBT001 - a parameter
@@ -371,7 +370,6 @@ def test_new_member_gets_the_current_configuration_from_a_snapshot() -> None:
     assert configuration(cluster, second) == configuration(cluster, leader)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("delay_us", [100, 700, 1_500, 3_000, 6_000, 12_000, 60_000, 200_000])
 def test_retry_completes_an_interrupted_membership_change(delay_us: int) -> None:
     cluster, leader, others = joinable()

@@ -57,7 +57,6 @@ def from_elsewhere(cluster: SimulatedCluster, node: str, peer: str, *, for_ms: i
     return server
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("dead", [False, True])
 def test_only_the_leader_accepts_the_new_address_of_a_peer(*, dead: bool) -> None:
     cluster, leader, (follower, other) = joinable()

@@ -179,7 +179,6 @@ def test_entries_behind_many_unapplied_overwrites(policy):
     assert count_calls(partial(leader.propose, writes[1])) < KEYS / 4
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("policy", [*POLICIES, "none"])
 def test_writes_behind_a_write_that_reuses_the_memory_of_many_keys(policy):
     def work(count):

@@ -20,7 +20,6 @@ def small_steps(monkeypatch):
     monkeypatch.setattr(quota, "EXCESS_KEYS_MAX", 10)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("eviction", POLICIES)
 def test_a_lower_limit_is_reached_in_steps_and_no_more_is_evicted(eviction):
     cluster, leader, others = ready()

@@ -45,8 +45,6 @@ from raftcache.store.model.records import memory_costs
 from tests.raftcache.store.snapshots import restored, slices_of
 from tests.support.effort import thinned
 
-pytestmark = pytest.mark.sampled
-
 LIMITS = Limits(cache_bytes=2**40)
 FEW = 40
 WITH_LARGE_COLLECTIONS = ("a long list", "a long zset", "consumer groups")

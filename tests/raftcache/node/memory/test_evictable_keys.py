@@ -40,7 +40,6 @@ def filled(policy, kind, count):
     )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("count", [1_200, 6_000])
 @pytest.mark.parametrize("kind", PROTECTED)
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-lru", "volatile-lfu"])

@@ -13,8 +13,6 @@ from tests.support.simulated_nodes import alarms, ready, versions
 
 from .full_cache import CACHE_BYTES, POLICIES, VALUE, keys, limit, put, weight
 
-pytestmark = pytest.mark.sampled
-
 
 def put_all(cluster, node, pattern, count, **fields) -> bool:
     """Set numbered keys in batches of ten; return whether all were accepted."""

@@ -125,7 +125,6 @@ def test_lru_knows_the_last_reads_of_two_generations(monkeypatch):
         assert (estimate.least_useful([(1, 1, key), written]) == [written]) is is_known
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("epoch_max", [eviction_lfu.EPOCH_MAX, 700])
 @pytest.mark.parametrize("table_bytes", [4_096, MIB])
 def test_lfu_finds_unused_keys_after_its_table_and_its_epochs_have_overflowed(

@@ -12,8 +12,6 @@ from tests.support.simulated_nodes import alarms, configure, ready
 
 from .full_cache import CACHE_BYTES, keys, put
 
-pytestmark = pytest.mark.sampled
-
 HOUR_MS = 3_600_000
 JOB = b"redis/15/job"
 SHARE_BYTES = CACHE_BYTES // 2

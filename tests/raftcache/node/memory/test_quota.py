@@ -17,8 +17,6 @@ from tests.support.simulated_nodes import ready
 
 from .full_cache import keys, limit, put, weight
 
-pytestmark = pytest.mark.sampled
-
 TTL = {"ttl_ms": 10**9}
 
 

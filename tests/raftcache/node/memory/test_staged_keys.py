@@ -34,7 +34,6 @@ def test_transaction_that_enlarges_evictable_keys_stays_within_the_cache(
     assert sorted(store.values) == keys[:replaced]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(scaled(3)))
 @pytest.mark.parametrize("policy", ["volatile-lru", "allkeys-lfu"])
 def test_totals_follow_every_change_and_agree_with_those_of_a_new_leader(policy, seed):

@@ -36,7 +36,6 @@ def raise_barrier(cluster, node):
     assert cluster.ask(node, "redis_hold", hold=1, hold_ms=HOLD_MS_MAX, databases=[0])["ok"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("is_numbered", [False, True])
 @pytest.mark.parametrize("form", FORMS)
 def test_wait_is_subtracted_in_every_kind_of_request(nodes, form, is_numbered):

@@ -58,7 +58,6 @@ def waiting(cluster: SimulatedCluster, node: str) -> int:
     )
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("asked", ["the leader", "a follower", "all, and nobody leads"])
 def test_deadline_answers_and_frees_waiting_requests(asked: str) -> None:
     cluster, leader, (follower, other) = elected()

@@ -63,7 +63,6 @@ def test_a_write_whose_answer_was_lost_is_done_once() -> None:
     assert counter(cluster, others[0]) == b"1"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("power", [False, True], ids=["killed", "without power"])
 def test_answers_outlive_a_restart_of_all_nodes(*, power: bool) -> None:
     cluster, leader, _ = ready(profile=SNAPPY)
@@ -258,7 +257,6 @@ def test_status_reports_the_session_count() -> None:
     assert cluster.ask(leader, "status")["sizes"]["sessions"] == 1
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(1, 7))
 def test_bound_key_is_deleted_with_its_session_despite_node_crashes(seed: int) -> None:
     cluster, leader, others = ready(seed)

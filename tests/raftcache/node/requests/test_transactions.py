@@ -77,7 +77,6 @@ def test_fence_is_checked_at_apply_time() -> None:
     assert not cluster.ask(leader, "get", key=b"guarded")["found"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("newer", NEWER, ids=[str(number) for number in range(len(NEWER))])
 def test_transactions_are_unsupported_until_every_member_is_upgraded(newer: dict[str, Any]) -> None:
     cluster = SimulatedCluster(1).up()

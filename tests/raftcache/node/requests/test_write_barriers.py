@@ -30,7 +30,6 @@ def delayed(cluster, leader, node, op, **fields):
     return call
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("op", "fields"),
     [
@@ -92,7 +91,6 @@ def test_a_barrier_without_a_commit_ends(end):
     assert answered(cluster, write)["value"] == 1
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("sign", "count", "revision", "holds"),
     [
@@ -119,7 +117,6 @@ def test_a_group_compares_the_keys_of_a_range(sign, count, revision, holds):
     assert not cluster.ask(leader, "txn", compare=[compare])["ok"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("prefix", [b"redis/0/", b"redis/1/"])
 @pytest.mark.parametrize("meanwhile", ["nothing", "no index", "end", "end and repetition"])
 def test_only_an_unbroken_barrier_allows_keys_to_expire(prefix, meanwhile):

@@ -17,8 +17,6 @@ from raftcache.store.model.commands import (
 )
 from tests.support.simulated_nodes import ask_with_retries, caught_up, open_session, ready, versions
 
-pytestmark = pytest.mark.sampled
-
 LIMIT = 1_000
 VALUE = b"v" * LIMIT
 SET = {"op": "set", "key": b"a", "value": VALUE}

@@ -15,8 +15,6 @@ from tests.raftcache.node.membership.changes import endpoints, settle
 from tests.support.effort import scaled
 from tests.support.simulated_nodes import SNAPPY, caught_up, commit_index, left_behind
 
-pytestmark = pytest.mark.sampled
-
 SLOW = msgspec.structs.replace(SNAPPY, chunk_bytes=128, job_us=(2_000, 4_000))
 ATTEMPTS = 50
 

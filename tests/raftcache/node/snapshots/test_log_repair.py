@@ -100,7 +100,6 @@ def last_index_at_start(cluster, name):
     return found.base[0] + len(found.entries)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("loss", LOSSES)
 @pytest.mark.parametrize("profile", [ALONE, WITHOUT_SNAPSHOTS, SNAPPY], ids=["one", "log", "all"])
 def test_lost_files_are_stored_again(profile, loss):

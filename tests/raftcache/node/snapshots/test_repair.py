@@ -64,7 +64,6 @@ def test_a_request_for_a_snapshot_never_gets_a_damaged_file(damage):
     assert_repaired(cluster, name, taken)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("profile", [ALONE, SNAPPY], ids=["leader", "follower"])
 @pytest.mark.parametrize("damage", ["delete", "truncate"])
 @pytest.mark.parametrize("finder", ["node", "download"])

@@ -108,7 +108,6 @@ def test_reported_revision_does_not_decrease_during_a_snapshot_restore(
     assert (told["store_rev"], told["applied"], told["caught_up"]) == (3, 0, False)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("fields", [{}, {"at": 0}])
 def test_hash_is_refused_during_a_snapshot_restore(
     restoring: tuple[SimulatedCluster, str, str], fields: dict[str, int]

@@ -27,8 +27,6 @@ from tests.support.simulated_nodes import (
     snapshot_size,
 )
 
-pytestmark = pytest.mark.sampled
-
 CHUNK_BYTES = 32
 WINDOW_BYTES = WINDOW_CHUNKS * CHUNK_BYTES
 SMALL_CHUNKS = msgspec.structs.replace(SNAPPY, chunk_bytes=CHUNK_BYTES)

@@ -16,8 +16,6 @@ from raftcache.store.collections.partial import copy_of, filled
 from raftcache.store.collections.streams import ID_PART_MAX, pack_id, unpack_id
 from raftcache.store.collections.values import from_pages, pages_of
 
-pytestmark = pytest.mark.sampled
-
 SCORES = [-inf, -2.5, -0.0, 0.0, 1.0, 1.5, 7.0, 1e300, inf]
 
 

@@ -12,8 +12,6 @@ from raftcache.gateway.redis.execution import multi_exec
 from tests.support.redis_cluster import JOBS, mentions, read, run, send
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.sampled
-
 REMOVALS = [
     "DEL z",
     "ZPOPMIN z 2000",

@@ -44,7 +44,6 @@ def test_reader_does_not_wait_for_a_pop_that_waits_for_the_lock(cluster):
     assert cluster.wire.read() == popped(b"q")
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("database", [0, JOBS])
 @pytest.mark.parametrize("text", ["BLPOP q 40", "BLMOVE q r LEFT LEFT 40"])
 def test_blocked_pop_times_out_during_a_lock_and_leaves_its_element(cluster, database, text):

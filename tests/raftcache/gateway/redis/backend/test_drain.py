@@ -182,7 +182,6 @@ def test_a_worker_records_its_job_on_a_new_connection(cluster, jobs):
     draining.result(BOUND_S)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("text", ["LPOP l", "BLPOP l 0", BLOCKING[-1], TRANSACTIONS[0], SCRIPTS[0]])
 def test_a_pop_in_flight_is_answered_and_its_worker_gets_time(cluster, jobs, text):
     run(jobs, FILL)
@@ -210,7 +209,6 @@ def test_an_outage_does_not_prolong_the_drain(cluster, jobs):
     assert jobs.is_closed()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("prefix", ["", 'EVAL "return redis.call(unpack(ARGV))" 0 '])
 def test_a_pipeline_is_executed_and_answered_up_to_its_first_pop(cluster, jobs, prefix):
     run(jobs, f"{prefix}RPUSH l a")
@@ -234,7 +232,6 @@ def start_pipeline_before_the_drain(cluster, jobs, pop):
     return count
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "pop",
     [PLAIN[0], BLOCKING[0], TRANSACTIONS[0], SCRIPTS[0], LARGE_SCRIPT],

@@ -63,7 +63,6 @@ def test_a_pipeline_keeps_its_order(node, gateway):
     assert len({request["seq"] for request in node.requests if "seq" in request}) < COUNT
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("in_multi", [False, True])
 def test_each_connection_gets_its_element(node, gateway, in_multi):
     lose_first_replies(node)

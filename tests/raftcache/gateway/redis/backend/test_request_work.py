@@ -57,7 +57,6 @@ def test_commands_of_many_connections_are_divided_by_their_members(cluster, writ
     assert max(commands_per_request(cluster)) == 2
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("popped", "is_large"), [(1, False), (2, True)])
 def test_short_transaction_with_large_removals_spans_several_entries(cluster, popped, is_large):
     cluster.wire.ask("ZADD", "k", *(part for n in range(10_002) for part in (n, n)))

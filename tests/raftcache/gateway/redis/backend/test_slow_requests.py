@@ -5,7 +5,6 @@ import pytest
 from tests.support.redis_cluster import JOBS, mentions, send
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("database", [0, JOBS])
 @pytest.mark.parametrize("text", ["LPOS slow 1", "HSCAN slow 0", "MGET" + " slow" * 200])
 def test_a_read_that_keeps_timing_out_ends_without_blaming_the_majority(cluster, database, text):

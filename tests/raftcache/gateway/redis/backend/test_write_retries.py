@@ -8,8 +8,6 @@ from tests.support.lua import needs_lua
 from tests.support.redis_cluster import COMMAND_SECONDS, JOBS, OK, is_write, read, run, send
 from tests.support.redis_gateway import command
 
-pytestmark = pytest.mark.sampled
-
 WITH_LUA = [needs_lua, pytest.mark.processes]
 PUSH = "RPUSH done 1"
 SCRIPT = """EVAL "return redis.call('rpush', KEYS[1], 1)" 1 done"""

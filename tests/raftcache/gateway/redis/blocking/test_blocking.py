@@ -156,7 +156,6 @@ def test_waiters_are_served_in_the_order_of_their_arrival(gateway, real_redis):
     compare(gateway, real_redis, scenario, 1 + len(texts))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("ids", ["$ $", "1-1 5-0", "$ 1"])
 def test_a_read_waits_for_later_entries_of_its_streams(gateway, real_redis, protocol, ids):
@@ -226,7 +225,6 @@ def test_a_move_wakes_the_next_waiter(gateway, real_redis):
     compare(gateway, real_redis, scenario, 3)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "write",
     [

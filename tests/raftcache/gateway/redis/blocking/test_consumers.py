@@ -7,8 +7,6 @@ from tests.support.redis_cluster import JOBS, has_reply, is_write, operations_in
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.sampled
-
 NULL = b"*-1\r\n"
 UNBLOCKED = b"-UNBLOCKED the stream key no longer exists\r\n"
 GROUPS = "XGROUP CREATE s g 0 MKSTREAM; XGROUP CREATE t g 0 MKSTREAM"

@@ -6,8 +6,6 @@ from tests.support.fake_node import refusal
 from tests.support.redis_cluster import JOBS, has_reply, is_write, run, send
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.sampled
-
 GROUPS = "XGROUP CREATE s g 0 MKSTREAM; XGROUP CREATE t g 0 MKSTREAM"
 ADD = "XADD s 1 f job"
 CONSUMER = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >"

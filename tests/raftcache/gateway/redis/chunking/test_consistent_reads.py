@@ -13,8 +13,6 @@ from raftcache.store.collections.actions import Put
 from tests.support.redis_cluster import run
 from tests.support.redis_gateway import command
 
-pytestmark = pytest.mark.sampled
-
 PREFIX = b"redis/0/"
 PAGE_BYTES = 1_000
 NAMES = [b"key:%050d" % number for number in range(100)]

@@ -32,7 +32,6 @@ def write(text, eviction, database=0, setting="split"):
         return reply, cluster.names
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("text", "eviction"),
     [(MSET, "allkeys-lru"), (set_many(0), "allkeys-lfu"), (set_many(KEYS), "volatile-lru")],
@@ -56,7 +55,6 @@ REFUSED = {
 }
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("case", REFUSED)
 def test_other_writes_change_nothing(case):
     reply, names = write(*REFUSED[case])

@@ -75,7 +75,6 @@ def test_transaction_that_the_store_has_aborted_runs_again(cluster):
     assert cluster.wire.read() == b"*2\r\n:3000\r\n:1\r\n"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("step", ["begin", "execute", "commit"])
 def test_step_whose_reply_is_lost_is_applied_once(cluster, step):
     seen = set()

@@ -25,8 +25,6 @@ from tests.support.paths import ROOT
 from tests.support.redis_gateway import intercept_requests
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.sampled
-
 MIB = 1024 * 1024
 OK = b"+OK\r\n"
 QUEUED = b"+QUEUED\r\n"

@@ -146,7 +146,6 @@ def test_a_read_only_script_can_count_but_not_add(wire):
     assert b"not allowed" in wire.ask("EVAL_RO", "return redis.call('pfadd', 'k', 'a')", 0)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("count", "size"), [(1, 1), (50, DENSE_BYTES)])
 def test_a_commit_has_the_changed_register_or_the_final_value(cluster, count, size):
     cluster.wire.ask("SET", "k", dense_with(0, 0, 0, 0), "EX", 100)

@@ -119,7 +119,6 @@ ARGUMENTS = {
 """For the commands that refuse numbers as arguments."""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("name", [name for name, command in COMMANDS.items() if command.plan])
 def test_a_command_needs_the_role_write_exactly_if_it_can_change_keys(name):
     command = COMMANDS[name]
@@ -136,7 +135,6 @@ def test_a_command_needs_the_role_write_exactly_if_it_can_change_keys(name):
         assert command_of(arguments, may_write=False) is command
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("row", COMMANDS.values(), ids=lambda row: row.name)
 def test_each_row_has_what_its_way_of_execution_needs(row):
     if row.execution is Execution.SERVER:

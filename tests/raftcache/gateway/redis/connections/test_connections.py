@@ -82,7 +82,6 @@ QUIT
 """.strip().splitlines()
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_commands_about_the_connection_get_the_replies_of_redis(gateway, real_redis, protocol):
     def replies(port):

@@ -102,7 +102,6 @@ def finish(control, native, expected):
     wait_until(lambda: native.get_many([*OLD, *expected]) == expected)
 
 
-@pytest.mark.sampled
 @with_all_nodes
 @pytest.mark.parametrize("flush", ["FLUSHDB", "FLUSHALL", "FLUSHDB ASYNC"])
 def test_later_commands_see_no_old_key_but_bound_ones(gateway, native, r, flush):

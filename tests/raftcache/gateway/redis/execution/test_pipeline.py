@@ -56,7 +56,6 @@ def test_commands_of_any_kind_share_commits(wire, commits, real_redis, seed):
     assert len(commits) <= 3
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("grow", [["SET", "a", bytes(MIB)], ["SETRANGE", "a", MIB - 1, "\0"], None])
 def test_large_values_are_read_between_writes(wire, grow):
     wire.ask("SET", "b", bytes(MIB))

@@ -163,7 +163,6 @@ def test_a_job_that_a_running_job_sends_on_another_connection_waits(cluster, wir
     assert wire.read() == ONE
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("earlier", "write"),
     [
@@ -208,7 +207,6 @@ GENERIC_WRITES = [
 ]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(("write", "library", "name"), GENERIC_WRITES)
 def test_a_generic_pattern_applies_once_its_library_is_found(cluster, wire, write, library, name):
     def refuse_with(*keys):
@@ -268,7 +266,6 @@ def test_a_script_in_a_cache_database_is_not_taken_for_a_worker(cluster, wire):
     assert kinds(cluster)[0] == "new_job"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("sender", ['"id": "unknown", "retries": 1', '"parent_id": "unknown"'])
 @pytest.mark.parametrize(("earlier", "kind"), [("PING", "new_job"), (RECORD_TASK, "delayed_job")])
 def test_a_job_from_a_job_at_another_gateway_waits(cluster, wire, sender, earlier, kind):

@@ -59,7 +59,6 @@ def test_notifications_match_redis(gateway, real_redis, protocol, subscription):
     assert observe(gateway.redis_port) == expected
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("commands", "events"),
     [

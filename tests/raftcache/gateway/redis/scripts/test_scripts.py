@@ -127,7 +127,6 @@ A = b"redis/0/a"
 COPY = "redis.call('set', 'c', tostring(redis.call('get', 'a')) .. redis.call('expiretime', 'a'))"
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("declared", [[0], [2, "a", "c"]])
 @pytest.mark.parametrize(
     ("exists", "change", "expected"),
@@ -246,7 +245,6 @@ def test_a_script_reads_more_large_values_than_fit_in_one_reply_of_a_node(wire):
     assert wire.ask("EVAL", script, 6, *"abcdef") == b":%d\r\n" % (6 * 2**20)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     ("call", "message"),
     [

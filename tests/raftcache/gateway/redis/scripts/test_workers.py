@@ -18,7 +18,7 @@ from raftcache.gateway.redis.scripts.workers import StoppedError, Workers
 from tests.support.lua import needs_lua
 from tests.support.waiting import BOUND_S, wait_until
 
-pytestmark = [pytest.mark.sampled, needs_lua]
+pytestmark = needs_lua
 
 
 async def run(workers, source, answer):
