@@ -23,6 +23,7 @@ COMMITS = {
     "0.4.0": "4d0cbda4",
     "0.5.0": "b23180ae",
     "0.6.0": "afb8b07d",
+    "0.7.0": "e928ae74",
 }
 """The commit of each release. The two previews of 0.1.0 report their version as 0.1.0."""
 RELEASES = list(COMMITS)
