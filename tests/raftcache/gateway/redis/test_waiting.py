@@ -261,6 +261,7 @@ def run_after_a_wait(cluster, wire, reason, text):
             cluster.await_delayed()
         cluster.ahead_seconds = WAIT_SECONDS
         cluster.advance(WAIT_SECONDS)
+        cluster.forget_requests()  # A retry from before the wait must not arrive after it.
     return read(wire, count)
 
 
