@@ -101,5 +101,7 @@ def test_pods_come_back_at_other_addresses_and_two_lost_volumes_are_replaced(
 
     with Client(pods(["sh", "-c", RESTORING, "sh"]), key=key, timeout=60) as client:
         assert client.get("greeting") == b"hello"
-        wait_until(lambda: len(client.members()) == 3, "the other two have joined")
-        assert {member.id for member in client.members()} == {"demo-0", "demo-1", "demo-2"}
+        wait_until(
+            lambda: {member.id for member in client.members()} == {"demo-0", "demo-1", "demo-2"},
+            "the other two have joined",
+        )
