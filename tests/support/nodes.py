@@ -26,7 +26,8 @@ Reply = dict[str, Any]
 
 ANSWER_MS = int(BOUND_S * 1_000)
 HOST = "127.0.0.1"
-_WITHOUT_LEADER = {"no_leader", "not_leader", "timeout"}
+_TEMPORARY_ERRORS = {"no_leader", "not_leader", "timeout", "overloaded"}
+"""The errors during an election, and before a new cluster has enabled all operations."""
 SEGMENT_BYTES = 2 * 1024 * 1024
 
 
@@ -256,13 +257,13 @@ class Nodes:
         return sum(count for _, code, count in requests if code == "over_quota")
 
     def done(self, name: str, op: str, **fields: Any) -> Reply:
-        """Send a request that must succeed. After an election, repeat it if that is harmless."""
+        """Send a request that must succeed. Retry a temporary error if that is harmless."""
 
         def condition() -> Reply | None:
             reply = self.ask(name, op, **fields)
             assert reply is not None, f"{name} does not answer\n{self.logs()}"
             may_repeat = op == "set" or reply.get("applied") == "no"
-            return None if may_repeat and reply.get("error") in _WITHOUT_LEADER else reply
+            return None if may_repeat and reply.get("error") in _TEMPORARY_ERRORS else reply
 
         reply = wait_until(condition, f"{name} replies to {op}")
         assert reply["ok"], reply
