@@ -29,5 +29,13 @@ async def async_wait_until(condition: Callable, what: str = "", seconds: float =
         await asyncio.sleep(0.002)
 
 
+def await_replication(cluster) -> None:
+    """Wait until all nodes have the last write. Its reply proves that only for a majority."""
+    wait_until(
+        lambda: len({node.applied for node in cluster.status().nodes}) == 1,
+        "all nodes have the last write",
+    )
+
+
 def _check_deadline(deadline: float, seconds: float, what: str, condition: Callable) -> None:
     assert time.monotonic() < deadline, f"not within {seconds} s: {what or condition}"

@@ -15,6 +15,7 @@ from orchestrator.hosting.lifecycle.recovery_folder import undo_outdated_recover
 from orchestrator.hosting.lifecycle.recovery_space import missing_space
 from raftcache.storage.files import OsFiles
 from tests.support.shell import SMALL_LOG, cluster_in
+from tests.support.waiting import await_replication
 
 pytestmark = pytest.mark.processes
 
@@ -34,8 +35,10 @@ STEPS = [
 def original(tmp_path_factory):
     """The nodes of a stopped cluster. Only n1 and n2 have the key `late`."""
     with cluster_in(tmp_path_factory.mktemp("original"), SMALL_LOG + "base_port: auto\n") as shell:
-        for command in ("set early 1", "stop n3", "set late 1"):
-            shell.document(*command.split())
+        shell.document("set", "early", "1")
+        await_replication(Cluster.at(shell.folder / "cluster.yaml"))
+        shell.document("stop", "n3")
+        shell.document("set", "late", "1")
     return shell.folder / ".cluster/nodes"
 
 

@@ -22,7 +22,7 @@ from raftcache.storage.wal_format import SECTOR_BYTES
 from tests.support.damaged_folders import flipped
 from tests.support.shell import cluster_in
 from tests.support.views import FixedStatuses
-from tests.support.waiting import BOUND_S, wait_until
+from tests.support.waiting import BOUND_S, await_replication, wait_until
 
 pytestmark = pytest.mark.processes
 
@@ -46,13 +46,7 @@ class Operator:
     def compact_logs(self):
         while list(self.paths.nodes.glob("n?/wal-00000001.seg")):
             self.write()
-        self.catch_up()
-
-    def catch_up(self):
-        wait_until(
-            lambda: len({node.applied for node in self.cluster.status().nodes}) == 1,
-            "all nodes have the last write",
-        )
+        await_replication(self.cluster)
 
     def damage(self, pattern):
         files = list(self.paths.nodes.glob(pattern))
@@ -106,7 +100,7 @@ def operator(shared, monkeypatch):
         shared.document("up", "--wipe")
     operator = Operator(shared)
     operator.write()
-    operator.catch_up()
+    await_replication(operator.cluster)
     return operator
 
 
@@ -246,9 +240,9 @@ def test_a_node_starts_with_an_old_copy_of_its_folder(tmp_path, is_third_damaged
         folder = operator.paths.data(name)
         shutil.copytree(folder, tmp_path / "copy")
         operator.write()
-        operator.catch_up()
+        await_replication(operator.cluster)
         operator.write()
-        operator.catch_up()
+        await_replication(operator.cluster)
         operator.cluster.kill(name)
         shutil.rmtree(folder)
         (tmp_path / "copy").rename(folder)
