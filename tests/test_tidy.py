@@ -36,7 +36,7 @@ FEATURES = {
     *("quick start", "command line", "package", "pytest fixture", "several hosts", "upgrade"),
     *("failover", "faults", "chaos", "membership", "backup", "metrics", "live page"),
     *("client", "ttl", "watch", "transactions", "locks", "queue", "bulk", "near cache"),
-    *("web frameworks", "redis", "celery", "http", "protocol"),
+    *("web frameworks", "redis", "http", "protocol"),
 }
 """What the README promises."""
 

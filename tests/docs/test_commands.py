@@ -163,7 +163,6 @@ def test_the_commands_of_the_readme_work_in_imitated_macos(tmp_path: Path, base_
 
 
 @needs_lua
-@pytest.mark.feature("celery")
 def test_the_celery_example_of_the_readme_gets_all_results(tmp_path: Path, base_port: int) -> None:
     [example] = [block.text for block in blocks(ROOT / "README.md") if "shop.py" in block.text]
     clean_up = "trap 'kill $! || true; bin/cluster down' EXIT"

@@ -42,10 +42,13 @@ UNIT_TESTS = (
 )
 """Files whose tests are cheap, or check decisions for which there are few seeded bugs."""
 EXPENSIVE_BUG_TESTS = {
+    "test_a_waiting_write_does_not_keep_others_from_freeing_memory",
+    "test_a_worker_is_recognized",
     "test_actions_agree_with_a_model_also_after_reloading_the_pages",
     "test_commits_during_a_hold_have_no_conflict",
     "test_every_form_of_a_workers_write_waits",
     "test_groups_agree_with_the_model_through_snapshots_and_lost_replies",
+    "test_large_flushes_equal_deletions_also_with_snapshots_in_between",
     "test_node_whose_disk_is_filled_by_others_frees_old_files_and_continues",
     "test_states_and_replies_agree_with_the_model_through_snapshots_and_lost_replies",
     "test_steps_that_add_keys_to_a_full_cache",
