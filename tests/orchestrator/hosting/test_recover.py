@@ -185,7 +185,7 @@ def test_a_node_that_cannot_save_its_newer_data_is_not_stopped(paths):
     assert paths.data("n2").stat().st_mode & 0o777 == 0o700
 
 
-def test_nothing_is_moved_while_a_process_is_left(paths):
+def test_recovery_moves_no_folder_while_a_node_still_runs(paths):
     recover.end_run.return_value.leftovers.found = ["n3 still runs"]
 
     with pytest.raises(BadConfiguration, match="n3 still runs"):

@@ -207,7 +207,7 @@ def test_consumers_of_job_databases_leave_the_reserve_to_locks(monkeypatch):
         (needs_disk_space, c.Txn((), (), (SET,)), False),
     ],
 )
-def test_what_an_exemption_covers(rule, command, result):
+def test_a_memory_exemption_covers_only_its_own_commands(rule, command, result):
     assert rule(command, full_ledger().node.store) == result
 
 

@@ -397,7 +397,7 @@ def test_no_key_is_evicted_while_the_excess_is_unknown(monkeypatch, unknown):
     assert leader.quota.evict_excess(pytest.fail)
 
 
-def test_nothing_is_saved_for_an_unused_reserve_or_before_earlier_terms_are_applied():
+def test_a_job_reserve_is_not_saved_if_unused_or_before_earlier_terms_are_applied():
     leader = Leader(keys=12)
     leader.quota.save_job_reserves(pytest.fail)
     leader.offer(put(JOBS + b"a"), kind="worker")
