@@ -108,7 +108,8 @@ def _environment(process: "psutil.Process") -> dict[str, str]:
     """Return the environment of a process, from another thread if the main thread has ended."""
     import psutil
 
-    with suppress(psutil.NoSuchProcess):
+    # The files in /proc of an ended thread belong to root, so other users are denied access.
+    with suppress(psutil.NoSuchProcess, psutil.AccessDenied):
         return process.environ()
     if sys.platform == "linux":  # There, the ID of a thread works as a pid.
         for thread in process.threads():
