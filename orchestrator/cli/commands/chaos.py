@@ -22,6 +22,7 @@ from ...verification.chaos.runner import run_scenario
 from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
 from ..command import CommandCall, argument, command, number, switch
 from ..connection_hints import how_to_get_page, page_address
+from ..registry import SUBCOMMANDS
 from ..temporary_warning import warn_of_open_temporary_cluster
 
 _REPEATS_MAX = 1_000
@@ -30,7 +31,7 @@ _REPEATS_MAX = 1_000
 @command(
     argument(
         "what",
-        choices=["run", "play", "repair", "list", "show"],
+        choices=list(SUBCOMMANDS["chaos"]),
         metavar="run|play|repair|list|show",
         help="run a scenario on a temporary cluster, play it on the running cluster, clean up "
         "after a killed play, list the included scenarios, or print a scenario",
