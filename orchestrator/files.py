@@ -17,7 +17,7 @@ import msgspec
 from raftcache.common.system.disk import reserve_space, sync_all
 from raftcache.storage import files as storage
 
-from .errors import TryAgain
+from .errors import CheckFailed, TryAgain
 
 _temporary_folders: list[Path] = []
 os.register_at_fork(after_in_child=_temporary_folders.clear)
@@ -135,6 +135,23 @@ def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
         _temporary_folders.remove(folder)
         for number in handled:
             signal.signal(number, signal.SIG_DFL)
+
+
+@contextmanager
+def naming_full_temporary_folder() -> Iterator[None]:
+    """Explain a lack of space in a block that writes only temporary files."""
+    try:
+        yield
+    except Exception as error:
+        cause: BaseException | None = error
+        while cause is not None and not isinstance(cause, OSError):
+            cause = cause.__cause__
+        if cause is None or cause.errno not in {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}:
+            raise
+        raise CheckFailed(
+            f"the temporary folder {tempfile.gettempdir()} can't hold the data: {cause.strerror}",
+            hint="free some space there, or name another folder in the variable TMPDIR",
+        ) from None
 
 
 def _delete_and_end(number: int, _frame: FrameType | None) -> None:

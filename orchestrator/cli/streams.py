@@ -10,7 +10,7 @@ from typing import IO
 
 from ..admin.snapshots import refuse_target
 from ..errors import CheckFailed, OrchestratorError, UsageError
-from ..files import open_private, temporary_folder
+from ..files import naming_full_temporary_folder, open_private, temporary_folder
 from ..hosting.folder.paths import describe_non_file
 from ..progress import ProgressNotes
 from ..units import format_size
@@ -85,7 +85,7 @@ def open_input(name: str, notes: ProgressNotes) -> Iterator[IO[bytes]]:
             yield file
             return
         copy = stack.enter_context(tempfile.TemporaryFile())
-        _copy(file, copy, notes)
+        _copy(name, file, copy.fileno(), notes)
         yield copy
 
 
@@ -108,7 +108,7 @@ def input_path(name: str, notes: ProgressNotes) -> Iterator[Path]:
     with ExitStack() as stack:
         path = stack.enter_context(temporary_folder()) / "input"
         with path.open("wb") as copy:
-            _copy(_open(name, stack), copy, notes)
+            _copy(name, _open(name, stack), copy.fileno(), notes)
         if not path.stat().st_size:
             raise UsageError(
                 f"nothing was done: {describe_input(name)} is empty",
@@ -137,15 +137,16 @@ def _open(name: str, stack: ExitStack) -> IO[bytes]:
         raise UsageError(f"{name} can't be read: {reason}") from error
 
 
-def _copy(source: IO[bytes], copy: IO[bytes], notes: ProgressNotes) -> None:
+def _copy(name: str, source: IO[bytes], descriptor: int, notes: ProgressNotes) -> None:
+    """Copy an input through a buffer of its own, whose flush can't fail again later."""
     os.set_blocking(source.fileno(), True)  # otherwise a pause would look like the end
     try:
-        while data := source.read(_COPIED_BYTES):
-            copy.write(data)
-            notes.say(f"received {format_size(copy.tell())}")
-        copy.flush()
+        with naming_full_temporary_folder(), open(descriptor, "wb", closefd=False) as copy:
+            while data := source.read(_COPIED_BYTES):
+                copy.write(data)
+                notes.say(f"received {format_size(copy.tell())}")
     except OSError as error:
         raise CheckFailed(
-            f"the input can't be copied to {tempfile.gettempdir()}: {error.strerror}",
-            hint="the variable TMPDIR names another folder",
+            f"{describe_input(name)} can't be copied to {tempfile.gettempdir()}: {error.strerror}"
         ) from error
+    os.lseek(descriptor, 0, os.SEEK_SET)

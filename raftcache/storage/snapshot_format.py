@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from raftcache.checksum import crc32
+from raftcache.common.formats.compressed_files import explain_compression
 from raftcache.common.formats.rdb_files import explain_rdb, is_rdb
 from raftcache.errors import CorruptRecord
 from raftcache.raft.configuration import Configuration
@@ -109,6 +110,8 @@ def decode_snapshot_header(data: bytes, path: str) -> SnapshotHeader:
     """
     if is_rdb(data):
         raise CorruptRecord(explain_rdb(path), path=path, offset=0)
+    if reason := explain_compression(data, path):
+        raise CorruptRecord(reason, path=path, offset=0)
     if len(data) < FIXED_BYTES or not data.startswith(_MAGIC):
         raise bad_snapshot(path, 0, "it has no snapshot header")
     _, version, checksum, cluster_id, length = _FIXED.unpack_from(data)

@@ -126,7 +126,7 @@ def _save(call: CommandCall) -> None:
 
 def _save_to_stream(call: CommandCall) -> "Saved":
     """Save to a temporary file first, so that only a verified snapshot is written."""
-    from ...files import temporary_folder
+    from ...files import naming_full_temporary_folder, temporary_folder
     from ..streams import open_output
 
     if call.options.keep:
@@ -136,7 +136,8 @@ def _save_to_stream(call: CommandCall) -> "Saved":
             raise UsageError("a snapshot is binary: send it to a file or a pipe, not to a terminal")
         with temporary_folder() as scratch:
             target = scratch / "saved.snapshot"
-            saved = _save_file(call, target)
+            with naming_full_temporary_folder():
+                saved = _save_file(call, target)
             with target.open("rb") as file:
                 shutil.copyfileobj(file, output)
     return saved

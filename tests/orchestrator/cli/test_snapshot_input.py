@@ -1,11 +1,18 @@
 """Commands read snapshots from standard input and pipes, and overwrite no file unasked."""
 
+import bz2
+import errno
+import gzip
+import lzma
 import os
 import sys
+import tempfile
 
 import pytest
 
 from orchestrator.admin.data.exporter import Exporter
+from orchestrator.hosting.temporary import TemporaryCluster
+from raftcache.client import Client, RequestError
 from tests.support.shell import SMALL_LOG, cluster_in
 
 pytestmark = pytest.mark.processes
@@ -25,8 +32,8 @@ def send(shell, monkeypatch):
     """Return a function that sends the backup to standard input, and returns the pipe's path."""
     reading, writing = os.pipe()
 
-    def send(length=None):
-        os.write(writing, (shell.folder / "saved").read_bytes()[:length])
+    def send(length=None, pack=bytes):
+        os.write(writing, pack((shell.folder / "saved").read_bytes()[:length]))
         os.close(writing)
         return f"/dev/fd/{reading}"
 
@@ -83,3 +90,72 @@ def test_an_import_refuses_a_truncated_snapshot(shell):
     code, _, err = shell("import", "cut")
 
     assert (code, "nothing was imported" in err) == (64, True)
+
+
+@pytest.mark.parametrize(
+    ("module", "program"), [(gzip, "gunzip"), (lzma, "unxz"), (bz2, "bunzip2")]
+)
+@pytest.mark.parametrize(
+    ("command", "code"), [("snapshot restore", 78), ("snapshot inspect", 1), ("import", 64)]
+)
+def test_a_compressed_backup_is_not_called_damaged(shell, send, module, program, command, code):
+    shell.document("up")
+    send(pack=module.compress)
+
+    message = shell.document(*command.split(), "-", code=code)["message"]
+
+    assert "standard input" in message
+    assert message.endswith(f"is compressed: unpack it first, with {program}")
+
+
+@pytest.mark.parametrize("by_path", [False, True])
+def test_a_snapshot_is_imported_from_a_pipe(shell, send, by_path):
+    shell.document("up")
+    shell.document("set", "a", "changed")
+    path = send()
+
+    shell.document("import", path if by_path else "-")
+
+    assert shell("get", "a")[1] == "b\n"
+
+
+def test_the_temporary_node_of_an_import_needs_a_credential(shell, monkeypatch):
+    shell.document("up")
+    start = TemporaryCluster.up
+    authenticates = []
+
+    def start_and_read(site):
+        start(site)
+        authenticates.append(site.cluster.state.authentication)
+        with (
+            Client(site.endpoints["n1"], key="", timeout=0.5) as client,
+            pytest.raises(RequestError),
+        ):
+            client.get("a")
+
+    monkeypatch.setattr(TemporaryCluster, "up", start_and_read)
+
+    assert (shell.document("import", "saved")["written"], authenticates) == (1, [True])
+
+
+@pytest.mark.parametrize(
+    ("command", "failing"),
+    [
+        ("import -", "orchestrator.cli.streams.format_size"),
+        ("snapshot restore -", "orchestrator.cli.streams.format_size"),
+        ("import saved", "orchestrator.cli.snapshot_import.restore_snapshot"),
+        ("snapshot save -", "orchestrator.hosting.lifecycle.snapshots.save_snapshot"),
+    ],
+)
+def test_a_full_temporary_folder_is_named(shell, send, monkeypatch, command, failing):
+    def fail(*_arguments, **_options):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    shell.document("up")
+    send()
+    monkeypatch.setattr(failing, fail)
+
+    code, _, err = shell(*command.split())
+
+    assert (code, "TMPDIR" in err) == (1, True)
+    assert f"the temporary folder {tempfile.gettempdir()} " in err

@@ -25,6 +25,7 @@ from raftcache.store.collections.actions import (
 from raftcache.store.collections.streams import unpack_id
 from raftcache.store.collections.values import NO_ID
 
+from ....files import naming_full_temporary_folder
 from .group_records import GroupRecord, group_actions, record_bytes
 
 ELEMENTS_MAX: Final = 500
@@ -183,7 +184,7 @@ def spooled(parts: Iterable[Part]) -> Iterator[Part]:
 
 
 def _through_file(parts: Iterable[Part]) -> Iterator[Part]:
-    with tempfile.SpooledTemporaryFile(SPOOL_MEMORY_BYTES) as file:
+    with naming_full_temporary_folder(), tempfile.SpooledTemporaryFile(SPOOL_MEMORY_BYTES) as file:
         sizes = [file.write(msgspec.msgpack.encode(part)) for part in parts]
         file.seek(0)
         for size in sizes:
