@@ -43,6 +43,7 @@ for number, handler in (
 
 # `bin/cluster run -- bin/test` names its cluster for all commands; tests have their own.
 os.environ.pop("RAFTCACHE_FILE", None)
+os.environ.pop("RAFTCACHE_PARENT_CLUSTER", None)
 os.environ.pop("RAFTCACHE_ENDPOINTS", None)
 # On a small host, commands would lower the sizes and print warnings.
 os.environ.update(LARGE_HOST)

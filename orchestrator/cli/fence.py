@@ -10,6 +10,7 @@ from raftcache.limits import INT64_MAX, KEY_BYTES_MAX
 
 from ..admin.data.client import OneShotClient
 from ..errors import UsageError
+from ..hosting.processes.child_environment import FENCE_CREATE_REV, FENCE_KEY
 from .command import CommandCall, switch
 
 FENCE = switch(
@@ -31,8 +32,6 @@ def open_client(call: CommandCall, seconds: float) -> "closing[OneShotClient]":
 
 
 def _read_fence() -> Fence:
-    from .commands.run import FENCE_CREATE_REV, FENCE_KEY
-
     key, revision = (os.environ.get(name, "") for name in (FENCE_KEY, FENCE_CREATE_REV))
     if not 1 <= len(os.fsencode(key)) <= KEY_BYTES_MAX:
         raise _no_fence(f"a key in {FENCE_KEY}")

@@ -10,7 +10,7 @@ from raftcache.common.process.environment import read_variable
 from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 
 from ..errors import OrchestratorError, UsageError
-from ..hosting.folder.paths import NoClusterFile, Paths, locate
+from ..hosting.folder.paths import NoClusterFile, Paths, RemoteParent, locate
 from .console import Console
 from .registry import WITH_ENDPOINTS
 
@@ -43,7 +43,7 @@ def find_remote(options: argparse.Namespace, console: Console) -> "RemoteAccess 
         return RemoteAccess(options.endpoints, FLAG, key, timeout)
     try:
         paths = locate(options.file, options.state)
-    except NoClusterFile:
+    except (NoClusterFile, RemoteParent):
         return RemoteAccess(_from_variable(named), ENDPOINTS_VARIABLE, key, timeout)
     _warn_of_others(paths, named, console)
     return None

@@ -34,12 +34,12 @@ from ..errors import (
     RefusedToStart,
 )
 from .cluster import Cluster
-from .config import FILE_NAME
+from .config import FILE_NAME, FILE_VARIABLE
 from .config.cluster_file import parse_spec, read_spec
 from .config.spec import PORT_BAND, REDIS_OFFSET
-from .folder.paths import FILE_VARIABLE
-from .folder.state import first_nodes, locked, port_offsets, save
+from .folder.state import first_nodes, load, locked, port_offsets, save
 from .lifecycle.cleanup import CleanupStack
+from .processes.child_environment import JOB_URL, REDIS_URL
 from .processes.ports import PortReservation, is_free, reserve_ports
 from .processes.watchdog import Watchdog
 from .supervision import gateway
@@ -104,9 +104,11 @@ class TemporaryCluster(CleanupStack):
 
     @property
     def environment(self) -> dict[str, str]:
-        """Environment variables by which other processes find this cluster."""
+        """Environment variables by which other processes find this cluster, as it is now."""
+        state = load(self.cluster.paths)
+        nodes = self._first_nodes(self._size) if state is None else state.nodes
         return {
-            ENDPOINTS_VARIABLE: ",".join(self.endpoints.values()),
+            ENDPOINTS_VARIABLE: ",".join(node.client for node in nodes),
             KEY_VARIABLE: "",
             FILE_VARIABLE: str(self.folder / FILE_NAME),
             **self._gateway_variables,
@@ -176,8 +178,8 @@ class TemporaryCluster(CleanupStack):
     def export_gateway(self) -> None:
         """Start the Redis gateway, and add its URLs to :attr:`environment`."""
         self._gateway_variables = {
-            "RAFTCACHE_REDIS_URL": self.serve_redis(),
-            "RAFTCACHE_JOB_URL": self.serve_jobs(),
+            REDIS_URL: self.serve_redis(),
+            JOB_URL: self.serve_jobs(),
         }
 
     def _free_redis_address(self) -> str:

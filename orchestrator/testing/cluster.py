@@ -4,7 +4,6 @@
 a second to start.
 """
 
-import os
 import time
 import warnings
 from collections.abc import Callable, Sequence
@@ -24,6 +23,7 @@ from ..admin.selectors import depending_on_leader, lacks_leader
 from ..errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain, UsageError
 from ..hosting.folder.logs import last_lines
 from ..hosting.lifecycle.link_control import LinkChange
+from ..hosting.processes.child_environment import child_environment
 from ..hosting.temporary import TemporaryCluster
 from .recording import Recordable, Recording, RecordingClient, assert_linearizable
 
@@ -84,7 +84,7 @@ class RaftCluster:
 
         In this environment, `bin/cluster` uses this cluster, too.
         """
-        return {**os.environ, **self._site.environment}
+        return child_environment(self._site.environment)
 
     @property
     def redis_url(self) -> str:

@@ -19,7 +19,7 @@ from ...hosting.config.memory_fit import first_file, warn_of_memory
 from ...hosting.config.schema import schema
 from ...hosting.config.validation import parse_file, read_file
 from ...hosting.config.yaml_tree import Mapping
-from ...hosting.folder.paths import describe_non_file
+from ...hosting.folder.paths import describe_non_file, locate_by_file
 from ..command import CommandCall, argument, command, switch
 
 HEAD_BYTES = 4_096
@@ -92,7 +92,7 @@ def run_check(call: CommandCall) -> int:
                 return _check_scenario(call, find(call.options.what))
             raise BadConfiguration(f"{path}: {describe_non_file(path)}")
     else:
-        found = call.paths.file
+        found = locate_by_file(call.options.file, call.options.state).file
         if found is None:
             raise NoCluster("there is no cluster.yaml here", hint=f"{PROGRAM_NAME} check FILE")
         path = found

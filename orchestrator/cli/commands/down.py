@@ -7,9 +7,9 @@ from raftcache.common.process.environment import read_variable
 
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
-from ...hosting.config import FILE_NAME, STATE_NAME
+from ...hosting.config import FILE_NAME, FILE_VARIABLE, STATE_NAME
 from ...hosting.folder.own_file import OtherCluster
-from ...hosting.folder.paths import FILE_VARIABLE, Paths, working_folder
+from ...hosting.folder.paths import PARENT_VARIABLE, Paths, working_folder
 from ...hosting.lifecycle.stop import StopResult, stop_cluster, stop_run
 from ...hosting.lifecycle.volatile_data import stop_loses_data
 from ...hosting.processes.runs import run_in
@@ -65,7 +65,8 @@ def _cluster_without_file(call: CommandCall) -> Paths | None:
         folder = Path(os.path.abspath(state or missing.parent / STATE_NAME))  # noqa: PTH100
         paths = Paths(folder, missing)  # Its state says whether that was the cluster's own file.
         return paths if not missing.exists() and _has_cluster(paths) else None
-    if state is not None or here is None or read_variable(FILE_VARIABLE):
+    is_inherited = read_variable(FILE_VARIABLE) or read_variable(PARENT_VARIABLE)
+    if state is not None or here is None or is_inherited:
         return None
     for folder in (here, *here.parents):
         if (folder / FILE_NAME).is_file():

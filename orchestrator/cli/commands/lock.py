@@ -11,9 +11,7 @@ from contextlib import suppress
 from types import FrameType
 
 from raftcache.client import Client, Forbidden, RequestError, TooLarge
-from raftcache.client.client_key import KEY_VARIABLE
 from raftcache.client.recipes import Held, Lock
-from raftcache.common.process.environment import read_variable
 from raftcache.common.text.program import PROGRAM
 from raftcache.status import Status
 
@@ -21,14 +19,15 @@ from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS
 from ...errors import NoCluster, TryAgain, UsageError
 from ...hosting.folder.authentication import owner_key_file
-from ...hosting.folder.paths import FILE_VARIABLE
+from ...hosting.folder.paths import cluster_variables
+from ...hosting.processes.child_environment import FENCE_CREATE_REV, FENCE_KEY
 from ...hosting.processes.job import EXIT_SIGNALLED
 from ...hosting.processes.job_cleanup import GRACE_SECONDS_WITHOUT_LOCK
 from ...hosting.processes.signals import ENDING
 from ...units import parse_duration_ms
 from ..command import CommandCall, argument, command, request_timeout, to_seconds
 from ..console import Console
-from .run import ENDPOINTS, FENCE_CREATE_REV, FENCE_KEY, require_program, start_command
+from .run import require_program, start_command
 
 TTL_MS = 15_000
 TTL_MS_MIN = 1_000
@@ -102,6 +101,7 @@ def run_lock(call: CommandCall) -> int:
     state = call.cluster.load()
     endpoints = [node.client for node in state.nodes]
     key = _credential_path(call)
+    variables = cluster_variables(call.paths if call.remote is None else None, endpoints, key)
     link_seconds = 0 if call.remote is None else call.remote.link_seconds
     timeout = call.request_seconds(options.timeout) + link_seconds
     with Client(endpoints, timeout=timeout, session_ttl=options.ttl / 1_000, key=key) as client:
@@ -121,7 +121,7 @@ def run_lock(call: CommandCall) -> int:
             raise LockHeld(f"{options.name} is held by another process")
         began = time.monotonic()
         try:
-            code = _perform(console, held, options.command, _environment(call, held, endpoints))
+            code = _perform(console, held, options.command, variables | _fence_variables(held))
             lost = held.lost
         finally:
             with suppress(RequestError):  # the session ends with this process, and the lock with it
@@ -148,17 +148,8 @@ def _check_cluster(client: Client[bytes], state: ClusterInfo) -> None:
         )
 
 
-def _environment(call: CommandCall, held: Held, endpoints: list[str]) -> dict[str, str]:
-    """Return the environment variables for the command."""
-    environment = {
-        ENDPOINTS: ",".join(endpoints),
-        FENCE_KEY: held.fence.key.decode(),
-        FENCE_CREATE_REV: str(held.fence.create_rev),
-        KEY_VARIABLE: _credential_path(call),
-    }
-    if call.remote is None and read_variable(FILE_VARIABLE):
-        environment[FILE_VARIABLE] = str(call.paths.file)  # that of `run` may be another cluster's
-    return environment
+def _fence_variables(held: Held) -> dict[str, str]:
+    return {FENCE_KEY: held.fence.key.decode(), FENCE_CREATE_REV: str(held.fence.create_rev)}
 
 
 def _credential_path(call: CommandCall) -> str:

@@ -11,7 +11,7 @@ from ...files import make_folder, replace_file
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.spec import Spec
 from ...hosting.config.syntax import parse_hosts
-from ...hosting.folder.paths import NoClusterFile
+from ...hosting.folder.paths import NoClusterFile, locate_by_file
 from ...hosting.lifecycle.new_cluster import require_file
 from ...hosting.render.commands import DEFAULT_CONTAINERS, Containers
 from ...hosting.render.compose import render_compose
@@ -113,7 +113,7 @@ def _title(name: str) -> str:
 def _read(call: CommandCall) -> Spec:
     """Return the content of cluster.yaml; the defaults if there is none."""
     try:
-        reading = read_spec(require_file(call.paths))
+        reading = read_spec(require_file(locate_by_file(call.options.file, call.options.state)))
     except NoClusterFile:
         return Spec()
     for warning in reading.warnings:

@@ -38,8 +38,6 @@ if TYPE_CHECKING:
     from ...verification.chaos.scenario import Scenario
 
 ENDPOINTS = "RAFTCACHE_ENDPOINTS"
-FENCE_KEY = "RAFTCACHE_FENCE_KEY"
-FENCE_CREATE_REV = "RAFTCACHE_FENCE_CREATE_REV"
 
 
 class NoSuchCommand(OrchestratorError):  # noqa: N818 - named for the fact
@@ -62,13 +60,14 @@ class NoSuchCommand(OrchestratorError):  # noqa: N818 - named for the fact
 def run_run(call: CommandCall) -> int:
     """Run a command with a temporary cluster, which is stopped when the command has ended.
 
-    The cluster uses free ports. RAFTCACHE_ENDPOINTS tells the command the endpoints, separated by
-    commas; bin/cluster and Client.local() use this cluster there, too. The exit code is that of the
-    command. With --chaos, the faults of a scenario are injected meanwhile, without its load, and a
-    page in `runs/` shows them with the elections and the command's output. Exit code 0 then becomes
-    1 if an expectation of the scenario was missed, and 2 if none of its faults was injected. Ctrl-C
-    is left to the command. Any other signal that would end `run` ends the command first, with all
-    processes that it has started.
+    The cluster uses free ports, and the `limits`, `cache` and `raft` of --file, unless the scenario
+    sets them. RAFTCACHE_ENDPOINTS tells the command the endpoints, separated by commas; bin/cluster
+    and Client.local() use this cluster there, too. The exit code is that of the command. With
+    --chaos, the faults of a scenario are injected meanwhile, without its load, and a page in
+    `runs/` shows them with the elections and the command's output. Exit code 0 then becomes 1 if an
+    expectation of the scenario was missed, and 2 if none of its faults was injected. Ctrl-C is left
+    to the command. Any other signal that would end `run` ends the command first, with all processes
+    that it has started.
 
     Examples:
         bin/cluster run -- pytest tests/
@@ -77,7 +76,7 @@ def run_run(call: CommandCall) -> int:
         bin/cluster run -- sh -c 'echo $RAFTCACHE_ENDPOINTS'
         bin/cluster run --gateway -- npm test
     """
-    from ...hosting.temporary import NODES, TemporaryCluster, with_job_database
+    from ...hosting.temporary import NODES, TemporaryCluster
     from ..temporary_warning import warn_of_open_temporary_cluster
 
     console = call.console
@@ -87,9 +86,7 @@ def run_run(call: CommandCall) -> int:
     require_program(command[0])
     scenario = _scenario(call)
     size = scenario.nodes if scenario else call.options.nodes or NODES
-    shape = scenario.shape if scenario else ""
-    if call.options.gateway:
-        shape = with_job_database(shape)
+    shape = _settings(call, scenario)
     warn_of_open_temporary_cluster(call)
     began = time.monotonic()
     chaos: dict[str, Any] = {"report": None}
@@ -102,8 +99,7 @@ def run_run(call: CommandCall) -> int:
             site.export_gateway()
             nodes = f"{counted(size, 'node')} and a Redis gateway are"
         console.note(f"{nodes} up for {shlex.join(command)[:60]}")
-        # The fence of an outer `lock` belongs to another cluster, which would refuse it.
-        environment = {**site.environment, FENCE_KEY: None, FENCE_CREATE_REV: None}
+        environment = site.environment
         if faults is None:
             with start_command(console, command, environment) as job:
                 code = _exit_code(job)
@@ -146,6 +142,19 @@ def _scenario(call: CommandCall) -> "Scenario | None":
     return read_scenario(find(call.options.chaos), nodes=call.options.nodes)
 
 
+def _settings(call: CommandCall, scenario: "Scenario | None") -> str:
+    """Return the lines for the cluster.yaml of the temporary cluster."""
+    from ...hosting.config.temporary_settings import with_settings_of
+    from ...hosting.temporary import with_job_database
+
+    shape = scenario.shape if scenario else ""
+    if call.options.gateway:
+        shape = with_job_database(shape)
+    if call.options.file is not None and (file := call.paths.file):
+        return with_settings_of(file, shape)
+    return shape
+
+
 def _start(
     console: Console, site: "TemporaryCluster", scenario: "Scenario | None"
 ) -> "AbstractContextManager[CommandFaults | None]":
@@ -167,7 +176,7 @@ def _exit_code(job: Job) -> int:
 def _perform_with_faults(
     call: CommandCall,
     command: list[str],
-    environment: Mapping[str, str | None],
+    environment: Mapping[str, str],
     faults: "CommandFaults",
 ) -> tuple[int, dict[str, Any]]:
     """Run the command; return its exit code, and the fields about the faults for ``--json``."""
@@ -206,9 +215,7 @@ def _report(
     return str(path)
 
 
-def start_command(
-    console: Console, command: list[str], environment: Mapping[str, str | None]
-) -> Job:
+def start_command(console: Console, command: list[str], environment: Mapping[str, str]) -> Job:
     """Start the command. Its output is the result, except with ``--json``."""
     return Job(command, environment, stdout=sys.stderr if console.as_json else None)
 

@@ -1,5 +1,6 @@
 """A tree of YAML values with their lines and columns, without the parser (`yaml_text`)."""
 
+import json
 from typing import TypeAlias
 
 import msgspec
@@ -42,6 +43,17 @@ class Mapping(msgspec.Struct, frozen=True):
 
 
 Node: TypeAlias = Scalar | Sequence | Mapping
+
+
+def to_flow_style(node: Node) -> str:
+    """Write checked settings as one line of YAML."""
+    if isinstance(node, Mapping):
+        items = (f"{name}: {to_flow_style(value)}" for name, (_, value) in node.items.items())
+        return f"{{{', '.join(items)}}}"
+    if isinstance(node, Sequence):
+        return f"[{', '.join(map(to_flow_style, node.items))}]"
+    needs_quotes = node.quoted or not set(node.text).isdisjoint(",:[]{}?")
+    return json.dumps(node.text, ensure_ascii=False) if needs_quotes else node.text
 
 
 class MalformedText(Exception):  # noqa: N818 - named for what was found

@@ -16,6 +16,7 @@ from raftcache.common.system.process_state import Process
 from raftcache.common.system.signal_state import ignores
 
 from ...errors import OrchestratorError
+from .child_environment import child_environment
 from .job_cleanup import GRACE_SECONDS, POLL_SECONDS, Member, Members, end, send_if_allowed
 from .job_cleanup import __name__ as CLEANER  # noqa: N812 - a constant here
 from .job_marks import delete_mark, open_mark
@@ -40,12 +41,12 @@ class Job:
     def __init__(
         self,
         command: list[str],
-        environment: Mapping[str, str | None],
+        environment: Mapping[str, str],
         *,
         stdout: IO[str] | int | None = None,
         stderr: int | None = None,
     ) -> None:
-        """Start the command; ``environment`` adds variables to ours, or removes them (None)."""
+        """Start the command; ``environment`` adds variables to ours."""
         self._id = secrets.token_hex(8)
         self._members = Members(self._id)
         ids = f"{os.environ.get(JOB_VARIABLE, '')} {self._id}".strip()
@@ -56,10 +57,9 @@ class Job:
         self._stopped: list[Process] = []
         self._code: int | None = None
         self._received = Received(if_killed=[CLEANER, self._id])
-        told = {**os.environ, **environment, JOB_VARIABLE: ids}
+        variables = child_environment({**environment, JOB_VARIABLE: ids})
         adopt_orphans()
         try:
-            variables = {name: text for name, text in told.items() if text is not None}
             with open_mark(self._id, ids) as mark:
                 self._child = _start(
                     command, env=variables, stdout=stdout, stderr=stderr, pass_fds=mark

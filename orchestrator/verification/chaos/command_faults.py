@@ -4,7 +4,6 @@ import secrets
 import shlex
 import time
 from collections.abc import Callable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Self
 
@@ -84,7 +83,7 @@ class CommandFaults:
             random_for_targets(self._seed),
             self._tell_of_fault,
             self._log.add_fault,
-            run=partial(self._commands.start, environment=self._site.environment),
+            run=lambda command: self._commands.start(command, self._site.environment),
             disks=DiskFaults(self._site, self._tell_now, self._log.add_repair),
         )
         self._faults = faults.faults

@@ -32,7 +32,15 @@ from ...hosting.config.validation import (
     quantity,
     read_file,
 )
-from ...hosting.config.yaml_tree import Mapping, Mark, Node, Problem, Scalar, Sequence
+from ...hosting.config.yaml_tree import (
+    Mapping,
+    Mark,
+    Node,
+    Problem,
+    Scalar,
+    Sequence,
+    to_flow_style,
+)
 from ...hosting.lifecycle.link_control import plan_link
 from ...units import format_size, parse_duration_ms, parse_size_bytes
 from .collection_commands import TYPES_IN_MIX
@@ -148,7 +156,7 @@ class _Reading(SpecReader):
             self.problems += walk.problems
             return spec, ""
         rest = {name: value for name, (_, value) in node.items.items() if name != "nodes"}
-        return spec, "".join(f"{name}: {_flow(value)}\n" for name, value in rest.items())
+        return spec, "".join(f"{name}: {to_flow_style(value)}\n" for name, value in rest.items())
 
     def _check_load(self) -> None:
         values = self.values
@@ -340,15 +348,6 @@ def _firings(step: Step, duration_ms: int) -> int:
         return 1
     count = max(0, duration_ms - 1 - step.first_ms) // step.every_ms + 1
     return count if step.repeat is None else min(count, step.repeat)
-
-
-def _flow(node: Node) -> str:
-    """Write checked values as they are read: none of them needs quotes."""
-    if isinstance(node, Mapping):
-        inside = ", ".join(f"{name}: {_flow(value)}" for name, (_, value) in node.items.items())
-        return f"{{{inside}}}"
-    assert isinstance(node, Scalar), "a cluster's settings have single values or sections"
-    return node.text
 
 
 _PERIOD = quantity("100ms", "1h")

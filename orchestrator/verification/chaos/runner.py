@@ -325,7 +325,7 @@ class _Run(ScenarioRun):
             random_for_targets(self.seed),
             self.observer.fault,
             self._log.add_fault,
-            partial(self._commands.start, environment=self.site.environment),
+            lambda command: self._commands.start(command, self.site.environment),
             pools={"worker": self._queue_load.workers, "gateway": self._job_load.gateways},
             hold=self._log.hold,
             disks=DiskFaults(self.site, self.observer.say, self._log.add_repair),

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import IO
 
 from ....display import shorten
+from ....hosting.processes.child_environment import child_environment
 from ....hosting.processes.output import KEPT_BYTES
 from ....progress import polling
 from ...report.report import Expectation, without_terminal_codes
@@ -35,7 +36,7 @@ class StepCommands:
         file = tempfile.TemporaryFile()  # noqa: SIM115 - closed by `close`
         process = subprocess.Popen(
             ["/bin/sh", "-c", command],
-            env={**os.environ, **environment},
+            env=child_environment(environment),
             stdin=subprocess.DEVNULL,
             stdout=file,
             stderr=file,

@@ -16,8 +16,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from raftcache.client import RequestError
-from raftcache.client.client_key import KEY_VARIABLE
-from raftcache.client.discovery import ENDPOINTS_VARIABLE
 from raftcache.common.system.process_state import identify
 from raftcache.common.text.names import join_names
 from raftcache.common.text.program import PROGRAM
@@ -32,7 +30,7 @@ from ....hosting.cluster import Cluster
 from ....hosting.config.spec import Spec
 from ....hosting.folder.authentication import owner_key_file
 from ....hosting.folder.fault_file import FaultFile
-from ....hosting.folder.paths import FILE_VARIABLE, Paths
+from ....hosting.folder.paths import Paths, cluster_variables
 from ....hosting.lifecycle.cleanup import CleanupStack
 from ....hosting.supervision.gateway import owner_token
 from ...checker.check import Judgement as Verified
@@ -218,11 +216,7 @@ class _Play(ScenarioRun):
         self.observer.fault(fault)
 
     def _start_injector(self, _undoing: CleanupStack, /) -> FaultInjector:
-        environment = {
-            ENDPOINTS_VARIABLE: ",".join(self.cluster.client_endpoints),
-            KEY_VARIABLE: self._key_file,
-            FILE_VARIABLE: str(self._paths.file or ""),
-        }
+        environment = cluster_variables(self._paths, self.cluster.client_endpoints, self._key_file)
         faults = PlayInjector(
             self.cluster,
             random_for_targets(self.seed),
