@@ -4,6 +4,7 @@ import re
 import shutil
 import subprocess
 import sys
+import venv
 from collections import Counter
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from bin import gate
 from tests.support import selection
 from tests.support.paths import ROOT
+from tests.support.users import is_root
 from tests.support.waiting import BOUND_S
 
 pytestmark = pytest.mark.processes
@@ -43,6 +45,7 @@ def test_hangs(stuck):
 
 MARKED = """
 import pytest
+from tests.support.users import is_root
 
 @pytest.mark.parametrize("case", range(6))
 class TestAll:
@@ -57,6 +60,10 @@ class TestAll:
     @pytest.mark.processes
     @pytest.mark.feature
     def test_feature(self, case): pass
+
+    @is_root
+    @pytest.mark.feature
+    def test_root(self, case): pass
 """
 
 SHARED_PORTS = """
@@ -86,6 +93,7 @@ PASSING_STEPS = {
     "tests/install.sh": "",
     "fakes/python3": "",
     "bin/docs": "",
+    ".ci/without-root": 'exec "$@"',
     ".venv/bin/mypy": "",
     "bin/test": 'echo "$RAFTCACHE_PYTHON"',
 }
@@ -257,6 +265,45 @@ def test_ci_fails_before_the_tests_if_a_concurrent_step_fails(tmp_path, step):
 
     assert done.returncode == 7
     assert "--no-skips" not in calls
+
+
+def test_ci_runs_only_the_command_of_the_readme_without_root(tmp_path):
+    _, calls = run_ci(tmp_path / "clone", PASSING_STEPS)
+
+    assert calls[-3:] == ["bin/test --no-skips", "--no-skips", "--remaining --no-skips"]
+
+
+def test_the_first_run_of_ci_may_not_skip_a_test_that_needs_root(tmp_path):
+    options = ("-p", "tests.support.selection", "--selection=default", "--no-skips")
+
+    done = run_suite(tmp_path, {"tests/test_a.py": SKIPS}, *options, "-k", "test_allowed")
+
+    assert done.returncode == 1
+    assert "mark it with `is_root`" in done.stdout
+
+
+@is_root
+def test_ci_lends_a_clone_in_a_closed_folder_to_an_ordinary_user(tmp_path):
+    if subprocess.run(["unshare", "--mount", "true"], check=False).returncode:
+        pytest.skip("needs root for a mount namespace")
+    clone = tmp_path / "my clone"
+    shutil.copytree(ROOT / ".ci", clone / ".ci")
+    venv.create(clone / ".venv", symlinks=True)
+    subprocess.run(["git", "init", "--quiet", clone], check=True)
+    (tmp_path / "private").touch()
+    tmp_path.chmod(0o700)
+    script = """
+        id -un; ls ..; git rev-parse --show-toplevel
+        touch "$PWD/new" ~/new; .venv/bin/python -c 'exit(7)'
+    """
+
+    command = [clone / ".ci/without-root", "sh", "-ec", script]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 7, done.stderr
+    assert done.stdout.splitlines() == ["nobody", clone.name, str(clone)]
+    assert {path.lstat().st_uid for path in tmp_path.rglob("*")} == {0}
+    assert tmp_path.stat().st_mode & 0o777 == 0o700
 
 
 def test_ci_installs_its_python_once_and_also_runs_without_that_python(tmp_path):

@@ -2,6 +2,7 @@
 
 ``default`` has the tests with one of ``MARKERS``, the tests that notice the seeded bugs, and the
 short tests in ``UNIT_TESTS``. It imports no other test files, because that is expensive too.
+It leaves out the tests that are marked with ``is_root``, whoever runs it.
 
 Every test belongs to exactly one of ``default`` and ``remaining``, provided that both runs use the
 same number of seeds (tests/support/effort.py).
@@ -15,6 +16,7 @@ import pytest
 from tests.mutation.results_page import noted_tests
 
 from .durations import is_long
+from .users import is_root
 
 MARKERS = ("feature", "completeness")
 UNIT_TESTS = (
@@ -82,7 +84,8 @@ def select_default(items):
     collected = [item for item in items if is_default_file(item.path, item.config.rootpath)]
     short = [item for item in collected if has_unit_tests(item.path) and not is_long(item)]
     unsampled = {item for item in short if not item.get_closest_marker("sampled")}
-    return unsampled | sample(short) | set(filter(is_required, collected))
+    selected = unsampled | sample(short) | set(filter(is_required, collected))
+    return {item for item in selected if is_root.mark not in item.iter_markers()}
 
 
 def select_remaining(items):

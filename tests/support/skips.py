@@ -35,4 +35,7 @@ def _fail_if_skipped(report, config):
         if not any(words in reason for words in ALLOWED):
             report.outcome = "failed"
             report.longrepr = f"{reason}\n--no-skips allows only: {', '.join(ALLOWED)}"
+        elif "needs root" in reason and config.getoption("selection", None) == "default":
+            report.outcome = "failed"
+            report.longrepr = f"{reason}\nCI would never run this test: mark it with `is_root`"
     return report

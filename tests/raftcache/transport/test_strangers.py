@@ -184,6 +184,6 @@ def test_no_socket_connects_to_itself() -> None:
         text=True,
         check=False,
     )
-    if done.returncode == 2:
+    if done.returncode == 2 or done.stderr.startswith("unshare: "):
         pytest.skip(f"needs a kernel with user namespaces: {done.stderr}")
     assert done.returncode == 0, done.stderr
