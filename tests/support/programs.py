@@ -19,6 +19,8 @@ TOOLS = ROOT / ".venv" / "tools"
 """Where ``tests/install.sh`` puts what belongs neither to the system nor to Python."""
 NODE_MODULES = TOOLS / "node" / "node_modules"
 KUBERNETES = TOOLS / "kubernetes" / "bin"
+PYTHON_SHEBANG = f'#!/bin/sh\n"exec" "{sys.executable}" "$0" "$@"'
+"""Starts a script with this Python, even if its path has a space. Python only sees strings."""
 
 
 def skip_missing(what: str, part: str) -> NoReturn:

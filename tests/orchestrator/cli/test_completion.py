@@ -5,7 +5,6 @@ import os
 import pty
 import select
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -13,11 +12,11 @@ import pytest
 
 from orchestrator.cli.dispatch import run
 from tests.support.paths import ROOT
-from tests.support.programs import program
+from tests.support.programs import PYTHON_SHEBANG, program
 from tests.support.shell import BOUND_S, Shell, cluster_in
 
 pytestmark = pytest.mark.processes
-PROGRAM = """#!{python}
+PROGRAM = """{shebang}
 import json, sys
 if sys.argv[1] == "completion":
     from orchestrator.cli import main
@@ -76,7 +75,7 @@ def shell(tmp_path_factory):
         for name in ("c-file", "monday's $1;*.snapshot", "my folder/inner.yaml", "my file"):
             (shell.folder / name).touch()
         script = shell.folder / "raftcache"
-        script.write_text(PROGRAM.format(python=sys.executable))
+        script.write_text(PROGRAM.format(shebang=PYTHON_SHEBANG))
         script.chmod(0o755)
         yield shell
 

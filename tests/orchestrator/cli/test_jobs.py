@@ -418,7 +418,7 @@ def test_ctrl_c_lets_a_program_clean_up_whose_shell_dies_at_once(
     shell: Shell, place: Path, terminal: Terminal
 ) -> None:
     (place / "clean.py").write_text(CLEANER.replace("SIGTERM", "SIGINT"))
-    script = f"sleep 1000 & echo $! >left; {sys.executable} clean.py; true"
+    script = f'sleep 1000 & echo $! >left; "{sys.executable}" clean.py; true'
     terminal.type(typed("--file", _file(shell), "lock", "c", "--", "sh", "-c", script))
     terminal.type('; echo "code $?"\n')
     wait_for(place, "itself")

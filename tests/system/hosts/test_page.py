@@ -11,6 +11,7 @@ from orchestrator.verification.chaos.load.recording import HistoryRecorder
 from tests.released.releases import SUPPORTED_RELEASES, check_out
 from tests.support.pages import files
 from tests.support.paths import ROOT
+from tests.support.programs import PYTHON_SHEBANG
 from tests.support.waiting import wait_until
 
 from .recorded import check, wait_for_more, working
@@ -19,7 +20,7 @@ pytestmark = pytest.mark.processes
 
 PAGE = ROOT / "docs" / "operate/several-machines.md"
 BLOCK = re.compile(r"^```sh example\n# on (\S+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-SCP = """#!{python}
+SCP = """{shebang}
 import os, shutil, sys
 *sources, target = [one for one in sys.argv[1:] if one != "-r"]
 host, _, path = target.partition(":")
@@ -36,10 +37,10 @@ def programs(tmp_path):
     folder = tmp_path / "bin"
     folder.mkdir()
     python = sys.executable
-    raftcache = f'#!/bin/sh\nPYTHONPATH={ROOT} exec {python} -m orchestrator.cli "$@"\n'
+    raftcache = f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{python}" -m orchestrator.cli "$@"\n'
     for name, text in {
         "raftcache": raftcache,
-        "scp": SCP.format(python=python, folder=tmp_path),
+        "scp": SCP.format(shebang=PYTHON_SHEBANG, folder=tmp_path),
     }.items():
         (folder / name).write_text(text)
         (folder / name).chmod(0o755)
@@ -111,7 +112,7 @@ def old_host(tmp_path):
     (folder / "cluster.yaml").write_text("nodes: 3\n")
     command = folder / "bin" / "cluster"
     command.parent.mkdir()
-    command.write_text(f'#!/bin/sh\nexec {sys.executable} -m orchestrator.cli "$@"\n')
+    command.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m orchestrator.cli "$@"\n')
     command.chmod(0o755)
     subprocess.run([command, "up"], cwd=folder, check=True, timeout=60)
     try:

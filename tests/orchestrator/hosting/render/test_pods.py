@@ -53,7 +53,9 @@ def pods(tmp_path, running):
     assert main(["keys", "create", str(tmp_path / "keys"), "--nodes", names]) == 0
     image = tmp_path / "image"
     image.mkdir()
-    (image / "raftcache").write_text(f'#!/bin/sh\nexec {sys.executable} -m orchestrator.cli "$@"\n')
+    (image / "raftcache").write_text(
+        f'#!/bin/sh\nexec "{sys.executable}" -m orchestrator.cli "$@"\n'
+    )
     (image / "raftcache").chmod(0o755)
     environment = {**os.environ, "PATH": f"{image}:{os.environ['PATH']}"}
 

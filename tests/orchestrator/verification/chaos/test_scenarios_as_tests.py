@@ -241,7 +241,7 @@ def test_run_gives_the_command_and_the_steps_a_gateway(shell: Shell) -> None:
         "for name in 'RAFTCACHE_REDIS_URL', 'RAFTCACHE_JOB_URL':\n"
         "    assert redis.from_url(os.environ[name]).incr('count') == 1\n"
     )
-    script = f"until [ -e url ]; do sleep 0.1; done; {sys.executable} service.py"
+    script = f"until [ -e url ]; do sleep 0.1; done; '{sys.executable}' service.py"
 
     code, _, err = shell(
         "run", "--nodes", "1", "--gateway", "--chaos", "jobs.yaml", "--", "sh", "-c", script
