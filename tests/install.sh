@@ -30,8 +30,8 @@ install_system() {
     for pair in chromium:chromium chromium-headless-shell:chromium-headless-shell fish:fish \
         haproxy:haproxy ip:iproute2 nutcracker:nutcracker openssl:openssl promtool:prometheus \
         redis-server:redis-server sidekiq:ruby-sidekiq strace:strace systemd-analyze:systemd \
-        systemd-nspawn:systemd-container zsh:zsh; do
-        command -v "${pair%:*}" >/dev/null || packages="$packages ${pair#*:}"
+        systemd-nspawn:systemd-container zsh:zsh bindfs:bindfs; do
+        PATH=$PATH:/usr/sbin command -v "${pair%:*}" >/dev/null || packages="$packages ${pair#*:}"
     done
     [ -n "$packages" ] || return 0
     need apt-get "install these packages in another way:$packages"

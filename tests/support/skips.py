@@ -8,7 +8,7 @@ ALLOWED = {
     "needs root": "namespaces, mounts and other users",
     "needs Linux": "files in /proc and options of sockets that macOS lacks",
     "needs IPv6": "containers often have no IPv6 address, not even on the loopback interface",
-    "needs a kernel with": "control groups, time namespaces and TAP devices are optional",
+    "needs a kernel with": "control groups, time namespaces, FUSE and TAP devices are optional",
 }
 """What no installation can provide: words in the reason of a skip, and what they are about."""
 

@@ -16,8 +16,11 @@ from orchestrator.hosting.processes.environment import program_environment
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.supervision import supervisord
 from raftcache.client.discovery import NoLocalCluster, local_endpoints
+from tests.support.leftovers import clean_up_after_the_run
 from tests.support.paths import ROOT
-from tests.support.shell import Shell
+from tests.support.programs import program
+from tests.support.shell import Shell, cluster_in
+from tests.support.users import is_root
 from tests.support.waiting import wait_until
 
 OLD_LOCALE = {"LC_ALL": "C", "PYTHONUTF8": "0"}
@@ -72,10 +75,10 @@ def test_a_socket_is_renamed_where_a_file_can_have_only_one_name(
     def refuse(_source: str, _target: str) -> None:
         raise PermissionError(errno.EPERM, "Operation not permitted")
 
-    monkeypatch.setattr(supervisord, "hard_link", refuse)
+    monkeypatch.setattr(os, "link", refuse)
     (tmp_path / "temporary").write_text("the socket")
 
-    supervisord.link_or_rename(str(tmp_path / "temporary"), str(tmp_path / "socket"))
+    supervisord.rename_socket(str(tmp_path / "temporary"), str(tmp_path / "socket"))
 
     assert (tmp_path / "socket").read_text() == "the socket"
 
@@ -85,9 +88,31 @@ def test_a_socket_that_is_there_is_left_to_supervisord(tmp_path: Path) -> None:
     (tmp_path / "socket").write_text("another")
 
     with pytest.raises(FileExistsError):
-        supervisord.link_or_rename(str(tmp_path / "temporary"), str(tmp_path / "socket"))
+        supervisord.rename_socket(str(tmp_path / "temporary"), str(tmp_path / "socket"))
 
     assert (tmp_path / "socket").read_text() == "another"
+
+
+@pytest.fixture
+def fuse_folder(tmp_path):
+    disk, mounted = tmp_path / "disk", tmp_path / "mounted"
+    disk.mkdir()
+    mounted.mkdir()
+    clean_up_after_the_run("umount", "--lazy", mounted)
+    if subprocess.run([program("bindfs", "system"), disk, mounted], check=False).returncode:
+        pytest.skip("needs a kernel with FUSE")
+    yield mounted
+    subprocess.run(["umount", "--lazy", mounted], check=True)
+
+
+@is_root
+@pytest.mark.processes
+def test_a_cluster_runs_and_keeps_its_data_in_a_fuse_folder(fuse_folder):
+    with cluster_in(fuse_folder, "nodes: 1\nbase_port: auto\ngateway: {http: auto}\n") as shell:
+        for command in ("set greeting hello", "restart gateway", "down", "up"):
+            assert shell(*command.split())[0] == 0
+
+        assert shell("get", "greeting")[1].strip() == "hello"
 
 
 FIRST_PROCESS = """

@@ -3,7 +3,9 @@
 import os
 import shlex
 import signal
+import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -82,6 +84,23 @@ def test_a_deleted_socket_is_made_again(paths):
 
         wait_until(lambda: Supervisor(paths).process() == daemon, "it answers again")
     assert Supervisor(paths).children()["n1"].has_process
+
+
+@pytest.mark.parametrize("has_sockets", [True, False])
+def test_supervisorctl_accepts_the_configuration(paths, has_sockets):
+    # supervisorctl uses the absolute path of the socket, so that path must be short.
+    with tempfile.TemporaryDirectory(dir="/tmp") as short:
+        run = Path(short, "100% run")
+        run.symlink_to(paths.run)
+        ours = Supervisor(paths)
+        ours.configure(["n1"], restart="never", sockets=paths.run if has_sockets else Path(short))
+        daemon = ours.launch("a run")
+        command = [sys.executable, "-m", "supervisor.supervisorctl", "-c", run / paths.conf.name]
+        try:
+            assert int(subprocess.check_output([*command, "pid"])) == daemon.pid
+        finally:
+            ours.shutdown()
+            assert not wait_gone([daemon], BOUND_S)
 
 
 def test_a_nodes_own_children_die_with_it(paths: Paths) -> None:
