@@ -14,7 +14,6 @@ from ..hosting.config.spec import PASSWORD_VARIABLE, Spec
 from ..hosting.folder.authentication import owner_key_file
 from ..hosting.folder.paths import Paths
 from ..hosting.folder.state import ClusterState
-from ..hosting.lifecycle.differences import up_command
 from ..hosting.supervision.gateway import load_token, owner_token
 from .console import Console
 
@@ -63,7 +62,7 @@ def print_connection_hints(
 def how_to_get_page(paths: Paths, state: ClusterState) -> str:
     """Return the line for a cluster without a live page."""
     setting = "`http: auto` to `gateway` in" if state.redis else "`gateway: {http: auto}` to"
-    return f"page    none; add {setting} {paths.file_name}, then:  {up_command(state)}"
+    return f"page    none; add {setting} {paths.file_name}, then:  {PROGRAM} up"
 
 
 def _use_of_tokens(state: ClusterState) -> str:

@@ -34,7 +34,15 @@ def describe_comparison(comparison: Comparison) -> list[str]:
 def describe_applied(applied: AppliedSetting) -> str:
     """Return the line about a setting that was changed."""
     change = f"{applied.setting}: {applied.value} (was {applied.previous})"
+    if applied.setting == "nodes":
+        return f"applied {change} by adding {list_processes(applied.processes)}"
     return f"applied {change} to {list_processes(applied.processes)}"
+
+
+def describe_speed(slow: int) -> list[str]:
+    """Return a line if slow motion is on."""
+    line = f"slow motion is on until `down`: heartbeats and elections take {slow} times as long"
+    return [line] if slow > 1 else []
 
 
 def list_processes(names: Iterable[str]) -> str:

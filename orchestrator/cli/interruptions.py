@@ -42,7 +42,10 @@ def _up(call: CommandCall) -> Advice | None:
         return None
     if call.options.wipe:
         return Advice("the old data may be partly deleted, and the new nodes not ready", _REPEAT)
-    return Advice("not all nodes may be running yet", f"{PROGRAM} up   starts the other nodes")
+    return Advice(
+        "not all nodes may be running yet",
+        f"{PROGRAM} up   starts the other nodes, and applies the edits",
+    )
 
 
 def _down(call: CommandCall) -> Advice:

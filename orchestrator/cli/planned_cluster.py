@@ -98,7 +98,7 @@ class PlannedCluster(NamedTuple):
             lines = edits_of(suggested, names, self.file)
             action = f"change only these settings, and then run `{PROGRAM} up`"
             if any(name.startswith("limits.") for name in names):
-                action += f", or `{PROGRAM} restart --rolling` if the cluster runs"
+                action += f", and `{PROGRAM} restart --rolling` if `up` asks for it"
         return _paragraphs(action, lines)
 
 

@@ -144,7 +144,7 @@ def run_scale(call: CommandCall) -> None:
     """Add or remove nodes until there are N, in one change of the membership.
 
     Nodes that are down are removed first, then the nodes with the highest numbers. The size is
-    remembered over `down` and `up`, whatever cluster.yaml says.
+    remembered over `down` and `up`, until you edit `nodes`.
 
     Examples:
         bin/cluster scale 5

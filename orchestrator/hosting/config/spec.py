@@ -62,7 +62,7 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         int,
         Setting(
             "nodes",
-            "Number of nodes of a new cluster; they are called n1, n2, n3. A cluster of 3 nodes "
+            "Number of nodes; they are called n1, n2, n3. A cluster of 3 nodes "
             "tolerates one failure, and a cluster of 5 tolerates two. Use an odd number: 4 nodes "
             "tolerate no more failures than 3.",
             (1, NODES_MAX),

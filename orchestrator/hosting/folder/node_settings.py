@@ -24,7 +24,7 @@ from .state import ClusterState
 def write_settings(paths: Paths, state: ClusterState, spec: Spec) -> list[str]:
     """Write the settings of every node; return the names of the nodes whose settings changed."""
     if state.slow > 1:
-        replace_if_changed(paths.run / SLOW_MOTION_FILE, b"")
+        replace_if_changed(paths.run / SLOW_MOTION_FILE, format_json({"slow": state.slow}))
     else:
         (paths.run / SLOW_MOTION_FILE).unlink(missing_ok=True)
     return _write_all(paths, state, to_sections(spec))

@@ -14,6 +14,7 @@ import msgspec
 
 from raftcache.common.system.port_users import listening_ports
 from raftcache.common.system.process_details import arguments_of
+from raftcache.settings import SLOW_MOTION_FILE
 from raftcache.status import Status
 
 from ...admin.cluster import NodeRecord
@@ -39,6 +40,7 @@ def rebuild(paths: Paths) -> Fields | None:
     fields |= {"format": 1, "bootstrapped": True, "host": host, "base_port_auto": False}
     fields["base_port"] = port - number
     fields |= _gateway(paths)
+    fields["slow"] = _read(paths.run / SLOW_MOTION_FILE).get("slow", 1)
     fields["run_id"] = run.run_id if run else ""
     fields["supervisor"] = msgspec.to_builtins(run.supervisor) if run else None
     return fields

@@ -13,11 +13,10 @@ def restart_of_nodes(state: ClusterState) -> str:
     return full_restart(state)
 
 
-def full_restart(state: ClusterState | None) -> str:
+def full_restart(state: ClusterState | None, up_options: str = "") -> str:
     """Return the commands that also restart supervisord."""
-    if state is not None and state.durability == MEMORY:
-        return keeping_keys(f"{PROGRAM} down && {PROGRAM} up")
-    return f"{PROGRAM} down && {PROGRAM} up"
+    commands = f"{PROGRAM} down && {PROGRAM} up{up_options}"
+    return keeping_keys(commands) if state is not None and state.durability == MEMORY else commands
 
 
 def empty_cluster(state: ClusterState) -> str:

@@ -65,7 +65,11 @@ class ClusterState(ClusterInfo, kw_only=True):
     """The value at the last `up`: whether the nodes require a credential."""
 
     slow: int = 1
-    """The factor of `up --slow` at the last `up`."""
+    """The factor of `up --slow` in the present or last run."""
+
+    nodes_in_file: int | None = None
+    """The last value of ``nodes`` in cluster.yaml that was applied, or overridden by a command.
+    Only another value is an edit. None if it is unknown."""
 
     change: MembershipChange | None = None
     """A membership change that is under way or was interrupted."""
@@ -87,6 +91,16 @@ class ClusterState(ClusterInfo, kw_only=True):
         self.cluster_id = secrets.token_hex(16)
         self.bootstrapped = False
         self.change = self.leader = self.old_leader = None
+
+    @property
+    def slow_in_force(self) -> int:
+        """The factor of slow motion, which lasts until `down`."""
+        return self.slow if self.run_id else 1
+
+    def missing_nodes(self, nodes_in_file: int) -> int:
+        """Return how many nodes `up` adds for this value of ``nodes`` in cluster.yaml."""
+        is_edited = self.nodes_in_file not in {None, nodes_in_file}
+        return max(0, nodes_in_file - len(self.nodes)) if is_edited else 0
 
     def ports(self) -> list[tuple[str, str, int]]:
         """Return every port of the cluster as (node or gateway, purpose, port)."""
@@ -146,6 +160,7 @@ def new_state(spec: Spec, nodes: int, base_port: int) -> ClusterState:
         host=spec.host,
         durability=spec.durability,
         nodes=first_nodes(spec.host, base_port, nodes),
+        nodes_in_file=spec.nodes,
     )
 
 

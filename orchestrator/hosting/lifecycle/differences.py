@@ -1,6 +1,7 @@
 """Compares the nodes and the gateway that run with cluster.yaml and with the installed code."""
 
 from collections.abc import Mapping
+from functools import partial
 from importlib.util import find_spec
 from typing import TypeAlias
 
@@ -32,6 +33,8 @@ from ..supervision.gateway import GatewayView
 from ..supervision.supervisor import Supervisor
 from .volatile_data import require_same_durability
 
+FAULT_TOLERANT_NODES_MIN = 3
+
 SettingsByProcess: TypeAlias = dict[str, dict[str, str]]
 
 
@@ -60,6 +63,12 @@ class Difference(msgspec.Struct, frozen=True):
     """The changed settings, by their names in cluster.yaml."""
     command: str = ""
     """The command that applies the change."""
+
+    @property
+    def needs_restart(self) -> bool:
+        """Whether this is a node that can't take the change while it runs."""
+        fixed_settings = self.settings.keys() - LIVE_SETTINGS.keys()
+        return self.name != GATEWAY and bool(self.build or fixed_settings)
 
 
 class Comparison(msgspec.Struct, frozen=True):
@@ -90,20 +99,18 @@ def compare(
         _difference(name, status.build, build, settings_as_text(status.settings), wanted)
         for name, status in view.reported.items()
     ]
-    needs_restart = any(
-        difference.build or difference.settings.keys() - LIVE_SETTINGS.keys()
-        for difference in found
-    )
+    needs_restart = any(difference.needs_restart for difference in found)
     wanted = {} if spec is None else gateway.wanted_settings(paths, state, spec)
     if served is None:
         found.append(_difference(GATEWAY, build, build, gateway.NOT_SERVING, wanted))
     elif served.state == "ready" or served.build:
         found.append(_difference(GATEWAY, served.build, build, served.settings, wanted))
-    command = up_command(state)
+    command = f"{PROGRAM} up"
+    added = 0 if spec is None else state.missing_nodes(spec.nodes)
     has_other_builds = any(difference.build for difference in found)
     if (has_other_builds and _starts_other_build(paths, state)) or _unsupported_nodes(view):
         command = full_restart(state)
-    elif needs_restart:
+    elif needs_restart and not _may_up_restart(paths, state, view, added):
         command = restart_of_nodes(state)
     if problem:
         command = f"correct {paths.file_name}, then {command}"
@@ -121,9 +128,25 @@ def _starts_other_build(paths: Paths, state: ClusterState) -> bool:
     return package is not None and build_in(package) != build_in()
 
 
-def up_command(state: ClusterState) -> str:
-    """Return the `up` that applies cluster.yaml and keeps the slow motion."""
-    return f"{PROGRAM} up" + (f" --slow {state.slow}" if state.slow > 1 else "")
+def nodes_to_restart(
+    paths: Paths, state: ClusterState, view: ClusterView, comparison: Comparison, added: int = 0
+) -> list[str]:
+    """Return the nodes that `up` restarts for cluster.yaml, once it has ``added`` nodes."""
+    names = [difference.name for difference in comparison.differences if difference.needs_restart]
+    if names and not comparison.file_problem and _may_up_restart(paths, state, view, added):
+        return names
+    return []
+
+
+def _may_up_restart(paths: Paths, state: ClusterState, view: ClusterView, added: int) -> bool:
+    """Return whether a rolling restart causes no outage, risks no data, and keeps the build."""
+    return (
+        len(state.voters()) + added >= FAULT_TOLERANT_NODES_MIN
+        and not any(link.is_cut for link in view.assess().links)
+        and state.durability != MEMORY
+        and {status.build for status in view.reported.values()} == {build_in()}
+        and not _starts_other_build(paths, state)
+    )
 
 
 def _difference(
@@ -218,9 +241,23 @@ def require_changeable(paths: Paths, state: ClusterState, spec: Spec) -> None:
     Raises:
         BadConfiguration: one of them can't change while it runs, or not at all.
     """
-    require_same_identity(paths, state, spec)
-    require_same_durability(state, spec, alive=True)
-    require_same_authentication(state, spec)
+    errors = []
+    for check in (
+        partial(require_same_identity, paths),
+        partial(require_same_durability, alive=True),
+        require_same_authentication,
+        partial(_require_same_restart_policy, paths),
+    ):
+        try:
+            check(state, spec)
+        except BadConfiguration as error:
+            errors.append(error)
+    if errors:  # The first problem needs the most thorough remedy.
+        errors[0].message = "\n".join(error.message for error in errors)
+        raise errors[0]
+
+
+def _require_same_restart_policy(paths: Paths, state: ClusterState, spec: Spec) -> None:
     if (policy := Supervisor(paths).restart_policy()) not in {None, spec.restart}:
         raise BadConfiguration(
             f"restart: {spec.restart} can't replace {policy} while the cluster runs",

@@ -18,6 +18,7 @@ from ..folder.state import ClusterState, load, load_existing, locked, save
 from .effects import MembershipEffects
 from .execute import LocalExecutor
 from .plan import choose_removals, plan_addition, plan_removal, plan_replacement, require_quorum
+from .size import read_nodes_in_file
 
 ELECTION_SECONDS = 3.0
 RESOLVE_SECONDS = 10.0
@@ -54,6 +55,7 @@ class LocalOperation(Operation):
 
     def remove(self, texts: Sequence[str], *, by_name: bool = False) -> None:
         """Remove nodes, unless the interrupted operation before this one has done so."""
+        self._override_file()
         if not self.gone.issuperset(names_in(texts)):
             super().remove(texts, by_name=by_name)
 
@@ -74,13 +76,22 @@ class LocalOperation(Operation):
         Raises:
             OrchestratorError: as for :meth:`add` and :meth:`remove`.
         """
-        words = f"scale {size}"
+        self._override_file()
+        surplus = len(self.before) - size
+        if surplus < 0:
+            self.grow(size, seconds)
+        elif surplus > 0:
+            self.carry_out(self._plan_removal(choose_removals(self.view, surplus), f"scale {size}"))
+
+    def grow(self, size: int, seconds: float | None = None) -> None:
+        """Add nodes until there are ``size``, in one joint change."""
+        require_quorum(self.view)
         missing = size - len(self.before)
-        if missing > 0:
-            require_quorum(self.view)
-            self.carry_out(*plan_addition(self.state, missing, words), seconds=seconds)
-        elif missing < 0:
-            self.carry_out(self._plan_removal(choose_removals(self.view, -missing), words))
+        self.carry_out(*plan_addition(self.state, missing, f"scale {size}"), seconds=seconds)
+
+    def _override_file(self) -> None:
+        """Keep `up` from undoing this operation because of an earlier edit of ``nodes``."""
+        self.state.nodes_in_file = read_nodes_in_file(self.paths, self.state)
 
     def transfer(self, texts: Sequence[str] = ()) -> Transfer:
         """Transfer the leadership, or raise NoQuorum."""

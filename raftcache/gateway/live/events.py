@@ -11,18 +11,21 @@ import time
 from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from itertools import takewhile
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from raftcache.client.raw import EventSubscription
 from raftcache.common.build import running_build
+from raftcache.common.process.environment import RUN_ID_VARIABLE, read_variable
 from raftcache.common.text.program import PROGRAM
 from raftcache.gateway.api.context import Context
 from raftcache.gateway.settings import NodeAddress, Settings
 from raftcache.monitoring.health.tracker import SILENT_MS, HealthTracker
 from raftcache.monitoring.narration.event_times import EventTimes, now_us
 from raftcache.monitoring.narration.stream import Narrator, order_of, time_of
+from raftcache.settings import SLOW_MOTION_FILE
 from raftcache.status import Status
 
 from .incidents import Incidents
@@ -215,6 +218,10 @@ class _Collector:
         self._shown: dict[str, ProcessState] = {}
         self._members_ms = 0.0
         self._play: dict[str, Any] | None = None
+        # supervisord starts the gateway in the folder that has this file.
+        self._is_slow_motion = (
+            bool(read_variable(RUN_ID_VARIABLE)) and Path(SLOW_MOTION_FILE).exists()
+        )
 
     def connect(self) -> None:
         """Receive from the present nodes."""
@@ -376,4 +383,5 @@ class _Collector:
             "gateway": self._own_process.describe(self._context.settings),
             "incidents": self._incidents.count,
             "play": self._play,
+            "slow_motion": self._is_slow_motion,
         }

@@ -84,10 +84,10 @@ def test_a_rolling_restart_applies_the_file_and_restarts_the_gateway_only_if_it_
     assert differences(shell) == {}
 
     configure(shell, BASE + "limits: {history: 32MiB, value: 1KiB}\n")
-    assert differences(shell) == {"gateway": (["gateway.http"], f"{UP} --slow 2")}
+    assert differences(shell) == {"gateway": (["gateway.http"], UP)}
     shell.document("restart", "--rolling")
     assert (differences(shell), "gateway" in shell.pids()) == ({}, False)
-    advice = f"page    none; add `gateway: {{http: auto}}` to cluster.yaml, then:  {UP} --slow 2"
+    advice = f"page    none; add `gateway: {{http: auto}}` to cluster.yaml, then:  {UP}"
     assert advice in shell("up", "--slow", "2")[1].splitlines()
 
 

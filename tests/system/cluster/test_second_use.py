@@ -37,7 +37,7 @@ def test_a_run_has_nothing_of_the_run_before(cluster):
     assert again.started == ["n1"]
     assert "n2 was paused, and was resumed" in notes
     assert cluster.state.slowness == 2, "running nodes keep their timings"
-    assert not SettingsFile(str(cluster.paths.settings("n1"))).is_slow_motion
+    assert SettingsFile(str(cluster.paths.settings("n1"))).is_slow_motion
     assert cluster.state.run_id == run_id
 
     cluster.stop("n3", wait=False)

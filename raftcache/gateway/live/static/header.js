@@ -20,6 +20,7 @@ export function drawHeader(page, view) {
   const needsToken = page.connectionState === "refused" || page.access.isReadOnly;
   set(byId("token-button"), { class: needsToken ? "primary" : null });
   drawVerdict(view, sentenceOf(page, view));
+  byId("slow-badge").hidden = !view.isSlowMotion;
   drawAdvice(page, view);
   drawFailedJobs(page, view);
   drawWarnings(page, view);

@@ -147,7 +147,8 @@ export class Recording {
       load: (node.role !== null && load?.nodes[node.id]) || {},
     }));
     const gateway = members?.gateway && { ...members.gateway, isUp: isKnown && Math.abs(t - members.t_ms) < VALID_MS };
-    return { ...(health ?? NO_HEALTH), t, nodes, gateway, load: (health && load) || {}, leader: nodes.find((node) => node.id === health?.leader) ?? null };
+    const leader = nodes.find((node) => node.id === health?.leader) ?? null;
+    return { ...(health ?? NO_HEALTH), t, nodes, gateway, load: (health && load) || {}, leader, isSlowMotion: Boolean(members?.slow_motion) };
   }
 
   /* Returns the state of the scenario that was played at a time, or null. The `events.jsonl` of a chaos run

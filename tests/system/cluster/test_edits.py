@@ -1,0 +1,207 @@
+"""`up` applies the edits of cluster.yaml where that is safe, and keeps the speed of a cluster."""
+
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+import yaml
+
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.config.table import settings_as_text
+from orchestrator.hosting.lifecycle import process_control
+from orchestrator.hosting.membership.effects import MembershipEffects
+from orchestrator.hosting.supervision import gateway
+from orchestrator.hosting.supervision.supervisor import Supervisor
+from raftcache import Client
+from raftcache.settings import shared_values
+from tests.support.waiting import BOUND_S
+
+pytestmark = pytest.mark.processes
+
+LIMIT = {"limits": {"value": "2MiB"}}
+ALL_NODE_SETTINGS = yaml.safe_load("""
+raft: {heartbeat: 200ms, election_timeout: 600ms-1s, detect_disconnects: false, read_lease: never}
+storage: {durability: os, segment: 512KiB, snapshot_wal: 8MiB, snapshots_kept: 3, quick_start: true}
+limits: {value: 2MiB, request: 3MiB, clients: 500, history: 16MiB}
+cache: {max_bytes: 64MiB, eviction: allkeys-lru, never_evict: [3], max_job_percent: 40}
+chaos: {enabled: true}
+""")
+
+
+def edit(shell, **settings):
+    base = {"base_port": "auto", "storage": {"segment": "256KiB"}}
+    (shell.folder / "cluster.yaml").write_text(yaml.safe_dump(base | settings))
+
+
+def size_after_up(shell, *options):
+    return len(shell.document("up", *options)["nodes"])
+
+
+@contextmanager
+def counting(shell):
+    """Increment a counter during a block, and check every reply."""
+    done = threading.Event()
+
+    def count(cache):
+        expected = cache.incr("counter")
+        while not done.wait(0.01):
+            expected += 1
+            assert cache.incr("counter") == expected
+
+    with Client.local(shell.folder, timeout=BOUND_S) as cache, ThreadPoolExecutor() as pool:
+        counter = pool.submit(count, cache)
+        try:
+            yield
+        finally:
+            done.set()
+        counter.result()
+
+
+def test_up_adds_nodes_and_applies_every_node_setting_beside_a_client(shell):
+    edit(shell, nodes=1, authentication=True)
+    shell.document("up")
+    edit(shell, nodes=3, authentication=True, **ALL_NODE_SETTINGS)
+    status = shell.status("ok")
+    assert "says nodes: 3, but the cluster has 1;\n  bin/cluster up" in status["size_edit"]
+    assert [one["command"] for one in status["differences"]] == ["bin/cluster up"]
+    plan = shell.document("up", "--dry-run")
+    assert (plan["add"], plan["restart"]) == (2, ["n1"])
+
+    with counting(shell):
+        result = shell.document("up")
+        assert (result["started"], result["restarted"]) == (["n2", "n3"], ["n1"])
+        applied = {one["setting"] for one in result["applied"]}
+        assert applied == {"nodes", *settings_as_text(shared_values(Spec()))}
+
+        edit(shell, nodes=3, authentication=True)
+        assert sorted(shell.document("up")["restarted"]) == ["n1", "n2", "n3"]
+
+    pids = shell.pids()
+    assert (shell.document("up")["outdated"], shell.pids()) == ([], pids)
+
+
+def test_only_an_edit_adds_nodes_and_no_edit_removes_any(shell):
+    assert size_after_up(shell, "--nodes", "1") == size_after_up(shell) == 1
+    assert shell.status("ok")["size_edit"] == ""
+
+    shell.document("down")
+    edit(shell, nodes=2)
+    assert "says nodes: 2" in shell("status")[1]
+    assert size_after_up(shell) == 2
+
+    edit(shell, nodes=1)
+    assert size_after_up(shell) == 2
+    assert "bin/cluster scale 1" in shell.status("ok")["size_edit"]
+
+    for nodes, command in enumerate(("remove n2", "scale 1", "up --nodes 1"), 3):
+        edit(shell, nodes=nodes)
+        shell.document(*command.split())
+        assert size_after_up(shell) == 1, command
+
+
+def test_up_only_warns_if_the_folder_does_not_tell_whether_nodes_was_edited(shell):
+    edit(shell, nodes=1)
+    shell.document("up")
+    state = shell.remembered()
+    del state["nodes_in_file"]
+    (shell.folder / ".cluster/cluster.json").write_text(json.dumps(state))
+    edit(shell, nodes=3)
+
+    for _ in range(2):
+        assert "bin/cluster scale 3" in shell.document("up")["warnings"][0]
+
+
+@pytest.mark.parametrize(
+    ("settings", "more_edits", "advice"),
+    [
+        ({"nodes": 2}, {}, "restart --rolling"),
+        ({"storage": {"durability": "memory"}}, {}, "restart --rolling"),
+        ({}, {"restart": "never"}, "down && bin/cluster up"),
+    ],
+)
+def test_up_names_the_command_instead_of_an_unsafe_restart(shell, settings, more_edits, advice):
+    edit(shell, **settings)
+    shell.document("up")
+    pids = shell.pids()
+    edit(shell, **settings, **more_edits, **LIMIT)
+
+    code, _, err = shell("up")
+
+    assert (code, advice in err, shell.pids()) == (0, True, pids), err
+
+
+def test_status_names_every_edit_that_needs_a_full_restart(shell):
+    shell.document("up", "--nodes", "1")
+    edit(shell, restart="never", authentication=True)
+
+    problem = shell.status("ok")["file_problem"]
+
+    assert "authentication:" in problem
+    assert "restart: never" in problem
+
+
+@pytest.mark.parametrize(
+    ("owner", "step", "nodes"), [(MembershipEffects, "save", 4), (Supervisor, "shut_down", 3)]
+)
+def test_a_second_up_completes_an_interrupted_one(shell, monkeypatch, owner, step, nodes):
+    shell.document("up")
+    edit(shell, nodes=nodes, **LIMIT)
+    original = getattr(owner, step)
+
+    def interrupted(*arguments, **options):
+        original(*arguments, **options)
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(owner, step, interrupted)
+        assert shell("up")[0] == 130
+
+    result = shell.document("up")
+    assert (len(result["nodes"]), result["outdated"]) == (nodes, [])
+
+
+def test_up_stops_no_further_node_after_another_has_died(shell, monkeypatch):
+    shell.document("up")
+    edit(shell, **LIMIT)
+
+    def kill_restarted_node(operation, _view, name, *_):
+        process_control.kill(operation.paths, [name], wait=False)
+        patch.setattr(process_control, "MAJORITY_SECONDS_MAX", 0.1)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(process_control, "_await_next_turn", kill_restarted_node)
+        code, _, err = shell("up")
+
+    assert (code, "too few other nodes" in err) == (75, True), err
+    assert len(shell.document("up")["restarted"]) == 2
+
+
+def test_slow_motion_lasts_until_down(shell):
+    shell.document("up", "--nodes", "1", "--slow", "2")
+    shell.document("kill", "n1", "--no-wait")
+    (shell.folder / ".cluster/cluster.json").unlink()
+
+    assert "slow motion is on" in shell("up")[1]
+    assert "slow motion is on" in shell("status")[1]
+    assert shell.status("ok")["nodes"][0]["status"]["settings"]["heartbeat_ms"] == 100
+    code, _, err = shell("up", "--slow", "3")
+    assert (code, "bin/cluster down && bin/cluster up --slow 3" in err) == (78, True)
+
+    shell.document("down")
+    assert "slow motion" not in shell("status")[1] + shell("up")[1]
+
+
+def test_a_gateway_that_has_only_just_started_is_not_restarted(shell, monkeypatch):
+    edit(shell, nodes=1, gateway={"redis": "auto"})
+    apply_settings = gateway.apply_settings
+
+    def apply_twice(*arguments, **options):
+        apply_settings(*arguments, **options)
+        apply_settings(*arguments, **options)
+
+    monkeypatch.setattr(gateway, "apply_settings", apply_twice)
+    code, _, err = shell("up")
+
+    assert (code, "restarting the gateway" in err) == (0, False), err
