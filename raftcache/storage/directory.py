@@ -254,9 +254,17 @@ class _LockedDirectory:
 
     def lost_files(self) -> list[str]:
         lost = [] if is_same_file(self._files, self._lock, self._lock_path) else [self._lock_path]
-        if self._files.status(self._identity_path) != self._identity_file:
-            lost.append(self._identity_path)
-        return lost
+        return lost if self._has_identity() else [*lost, self._identity_path]
+
+    def _has_identity(self) -> bool:
+        """Return whether the identity is still the same file, with the same content."""
+        found, known = self._files.status(self._identity_path), self._identity_file
+        if found and known and found != known and found.inode == known.inode:
+            with contextlib.suppress(OSError, StorageError):
+                if read_identity(self._files, self._directory) == self._identity:
+                    sync_file(self._files, self._identity_path)
+                    self._identity_file = found
+        return found == self._identity_file
 
     def reclaim(self, *, may_create: bool) -> None:
         files, directory, own = self._files, self._directory, self._identity

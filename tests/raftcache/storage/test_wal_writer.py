@@ -1,5 +1,6 @@
 """The writer thread: tickets, group commit, failures."""
 
+import os
 import shutil
 import threading
 from pathlib import Path
@@ -169,4 +170,20 @@ def test_an_older_directory_that_is_copied_over_the_log_detaches_it(tmp_path: Pa
     wal.check_overwritten()
 
     assert wal.is_detached
+    wal.close(clean=False)
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_touched_file_is_lost_only_if_its_content_has_changed(
+    tmp_path: Path, *, is_damaged: bool
+) -> None:
+    make(str(tmp_path))
+    wal, _ = reopen(str(tmp_path))
+    identity = tmp_path / "identity"
+    if is_damaged:
+        identity.write_bytes(bytes(identity.stat().st_size))
+    for file in tmp_path.iterdir():
+        os.utime(file, (1, 1))
+
+    assert wal.lost_files() == ([str(identity)] if is_damaged else [])
     wal.close(clean=False)
