@@ -21,7 +21,6 @@ IMPLIED_WARNINGS: Final = {
     JOB_MEMORY_IS_FULL: JOB_MEMORY_IS_ALMOST_FULL,
 }
 """The warning that need not be shown beside each of these problems."""
-_CANNOT_STORE: Final = "It can't store its data again"
 _SEPARATOR: Final = ": "
 
 
@@ -119,24 +118,23 @@ def snapshot_lost(index: int) -> str:
     )
 
 
-def log_deleted(paths: Sequence[str], failure: str) -> str:
+def log_deleted(paths: Sequence[str], failure: str, *, is_cluster_deleted: bool = False) -> str:
     """Return the alarm for a running node that has lost these files, and has not replaced them."""
     more = f" (the first of {len(paths)} files)" if len(paths) > 1 else ""
-    remedy = (
-        f"{_CANNOT_STORE}: {failure}. Correct that, and restart the node if this alarm stays"
-        if failure
-        else "It stores its data again when its directory is in place, or when it is stopped"
-    )
+    if is_cluster_deleted:
+        remedy = "The cluster's folder was deleted, so a stop stores nothing: run `snapshot save`"
+    elif failure:
+        remedy = (
+            f"It can't store its data again: {failure}. "
+            "Correct that, and restart the node if this alarm stays"
+        )
+    else:
+        remedy = "It stores its data again when its directory is in place, or when it is stopped"
     return _alarm(
         Alarm.LOG_DELETED,
         f"{paths[0]} is missing or was replaced{more}, so the node acknowledges no writes. "
         f"{remedy}. Do not kill it: its memory may have the only copy",
     )
-
-
-def cannot_store_again(alarm: str) -> bool:
-    """Return whether an alarm is :func:`log_deleted` with a failure."""
-    return Alarm.of(alarm) is Alarm.LOG_DELETED and _CANNOT_STORE in alarm
 
 
 def lost_entries(follower: str) -> str:

@@ -99,6 +99,8 @@ class NodeContext(BaseNode):
     """Whether this node is set to restore a cluster of several nodes, which may not vote yet."""
     lost_files: list[str] = field(default_factory=list)
     """The files whose loss has begun the present repair (``snapshots.log_repair``)."""
+    is_cluster_deleted: bool = False
+    """Whether the folder of its local cluster is gone, so that a stop replaces no lost files."""
     _header_leader: ServerId | None = field(default=None, init=False)
     """The leader for which the header was made; empty if it must be looked up again."""
 

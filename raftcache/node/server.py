@@ -23,7 +23,7 @@ from raftcache.protocol.senders import AuthenticatedClient
 from raftcache.raft import membership, transfer
 from raftcache.raft.configuration import server_id_of
 from raftcache.raft.core import Raft
-from raftcache.raft.messages import AppendEntriesResponse, Message
+from raftcache.raft.messages import AppendEntriesResponse, Message, TimeoutNow
 from raftcache.raft.types import RaftOptions, Role, ServerId, TraceEvent
 from raftcache.settings import Limits
 from raftcache.storage.identity import Identity
@@ -349,6 +349,8 @@ class Server(NodeContext):
             return
         if self.outbox.sample is not None:
             self.outbox.sample.on_received(message)
+        if type(message) is TimeoutNow and self.snapshots.log_repair.is_directory_missing():
+            return  # This node would depose the leader, and could not store its own vote.
         self.raft.step(message)
         if type(message) is AppendEntriesResponse:
             self.replies.metrics.on_response(message)

@@ -10,7 +10,7 @@ from ...errors import EXIT_CHECK_FAILED, EXIT_OK, UsageError
 from ...hosting.config import FILE_NAME, FILE_VARIABLE, STATE_NAME
 from ...hosting.folder.own_file import OtherCluster
 from ...hosting.folder.paths import PARENT_VARIABLE, Paths, working_folder
-from ...hosting.lifecycle.stop import StopResult, stop_cluster, stop_run
+from ...hosting.lifecycle.stop import MEMORY_WARNING, StopResult, stop_cluster, stop_run
 from ...hosting.lifecycle.volatile_data import stop_loses_data
 from ...hosting.processes.runs import run_in
 from ..command import CommandCall, argument, command, switch
@@ -34,7 +34,7 @@ def run_down(call: CommandCall) -> int:
     if call.options.run is not None:
         if call.options.wipe:
             raise UsageError("--run only ends a cluster; --wipe deletes the cluster of this folder")
-        return report_stop(call.console, stop_run(call.options.run))
+        return report_stop(call.console, stop_run(call.options.run, call.console.note))
     paths = _cluster_without_file(call) or call.paths
     try:
         loses_data = stop_loses_data(paths)
@@ -45,9 +45,7 @@ def run_down(call: CommandCall) -> int:
         paths = Paths(paths.state, None)
         loses_data = stop_loses_data(paths)
     if loses_data:
-        call.console.note(
-            "warning: durability: memory keeps nothing: all data is lost when the nodes stop"
-        )
+        call.console.note(MEMORY_WARNING)
     stopped = stop_cluster(paths, wipe=call.options.wipe, notify=call.console.note)
     return report_stop(call.console, stopped)
 

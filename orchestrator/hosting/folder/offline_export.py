@@ -1,7 +1,7 @@
 """Makes a snapshot of a cluster whose nodes are stopped, or whose folder was deleted.
 
 If they are stopped, this uses the most up-to-date log of a majority, which has all committed
-entries (§5.4.1 of the Raft paper). If the folder was deleted, it reads every key from the nodes.
+entries (§5.4.1 of the Raft paper). If the folder was deleted, it reads every key from one node.
 """
 
 import time
@@ -14,6 +14,8 @@ from msgspec.structs import replace
 
 from raftcache.client import Get, Item, RequestError, WrongType
 from raftcache.client.client_key import ClientKey
+from raftcache.client.requests import maps
+from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.watch import FROM_NOW
 from raftcache.common.system.host import kernel_boot_id
 from raftcache.errors import RaftCacheError
@@ -36,7 +38,7 @@ from raftcache.store.model.records import Record, RecordColumns, make_record, re
 from raftcache.store.snapshots.writer import SnapshotRun
 
 from ...admin.cluster import endpoints
-from ...admin.data.client import OneShotClient
+from ...admin.data.client import LONG_TIMEOUT_SECONDS, OneShotClient
 from ...admin.data.collection_reader import CollectionReader, NoCollection
 from ...admin.data.files.parts import Part
 from ...admin.sender import Sender
@@ -58,6 +60,13 @@ class ClusterData(NamedTuple):
     machine: StateMachine
     configuration: Configuration
     term: int
+
+
+class _LocalReader(OneShotClient):
+    """Reads what a node has applied, which needs no leader."""
+
+    def send(self, spec: RequestSpec[Any], timeout: float | None = None) -> maps.Result:
+        return super().send(replace(spec, fields=spec.fields | {"read": "local"}), timeout)
 
 
 def data_on_disk(paths: Paths, state: ClusterState, notes: ProgressNotes) -> ClusterData:
@@ -99,9 +108,9 @@ def data_of_node(directory: str, cluster_id: str, name: str, notes: ProgressNote
 
 
 def data_in_memory(
-    state: ClusterState, notes: ProgressNotes, key: ClientKey | None = None
+    state: ClusterState, name: str, notes: ProgressNotes, key: ClientKey | None = None
 ) -> ClusterData:
-    """Read every key of a running cluster with its revisions, except keys bound to a session.
+    """Read every key of a running node with its revisions, except keys bound to a session.
 
     Raises:
         OrchestratorError: as for :meth:`OneShotClient.send`.
@@ -109,8 +118,9 @@ def data_in_memory(
     limits = StoreLimits()
     keyspace = empty_keyspace(limits)
     keyspace.raise_version(COMMAND_VERSION)
-    sender = Sender(endpoints(state), None, key)
-    with closing(OneShotClient(state, sender=sender)) as client:
+    source = replace(state, nodes=[node for node in state.nodes if node.name == name])
+    sender = Sender(endpoints(source), None, key)
+    with closing(_LocalReader(source, seconds=LONG_TIMEOUT_SECONDS, sender=sender)) as client:
         for page in client.pages(b"", keys_only=True, snapshot=False):
             if records := dict(_records(client, page)):
                 digests = list(map(record_digest, records, records.values()))
@@ -121,7 +131,7 @@ def data_in_memory(
         reply = client.send(FROM_NOW)
         skip_revisions(keyspace, FROM_NOW.read(reply))
     machine = StateMachine.resume(limits, keyspace, 1, [keyspace.digest()])
-    return ClusterData(reply["node"], machine, Configuration(voters=()), 1)
+    return ClusterData(name, machine, Configuration(voters=()), 1)
 
 
 def snapshot_stream(data: ClusterData, cluster_id: str, notes: ProgressNotes) -> SnapshotStream:

@@ -20,9 +20,11 @@ from ...errors import NoCluster, TryAgain
 from ..config import STATE_NAME
 from ..config.spec import GATEWAY
 from ..folder.data_folders import delete_all, node_folders
+from ..folder.deleted_folder import has_data_on_disk
 from ..folder.own_file import require_own_file
 from ..folder.paths import Paths
 from ..folder.state import (
+    MEMORY,
     ClusterState,
     load,
     load_existing,
@@ -44,6 +46,7 @@ DYING_SECONDS = 10.0
 _WIPED_GATEWAY_SECONDS = 0.5
 """A wipe deletes all jobs, so it does not wait for the gateway to drain."""
 _POLL_SECONDS = 0.05
+MEMORY_WARNING = "warning: durability: memory keeps nothing: all data is lost when the nodes stop"
 
 
 class Leftovers(msgspec.Struct, frozen=True):
@@ -86,7 +89,9 @@ def stop_cluster(
     """
     run = run_in(paths.run)
     if run is not None and run.deleted and not paths.cluster_json.exists():
-        require_own_file(paths, load(paths))
+        state = load(paths)
+        require_own_file(paths, state)
+        _warn_of_loss(run, state, notify)
         return _end_out_of_reach(run)
 
     def load_cluster() -> ClusterState:
@@ -98,7 +103,7 @@ def stop_cluster(
         return end_run(paths, load_cluster(), wipe=wipe, notify=notify)
 
 
-def stop_run(run_id: str) -> StopResult:
+def stop_run(run_id: str, notify: Callable[[str], None] = lambda _: None) -> StopResult:
     """Stop the running cluster with this run id, in any folder.
 
     Raises:
@@ -108,15 +113,23 @@ def stop_run(run_id: str) -> StopResult:
     if run is None:
         raise NoCluster(f"no running cluster has the id {run_id!r}", hint=f"{PROGRAM} ps --all")
     paths = Paths(run.state, None)
-    if run.foreign or run_in(paths.run) != run or _is_given_up(run, paths):
+    is_elsewhere = run.foreign or run_in(paths.run) != run
+    state = None if is_elsewhere else load_if_intact(paths)
+    if is_elsewhere or (run.deleted and state is None):
+        _warn_of_loss(run, None, notify)
         return _end_out_of_reach(run)
-    return stop_cluster(paths)
+    if state is not None and state.durability == MEMORY and not run.deleted:
+        notify(MEMORY_WARNING)
+    return stop_cluster(paths, notify=notify)
 
 
-def _is_given_up(run: Run, paths: Paths) -> bool:
-    """Return whether the folder of a run was deleted, and not replaced by a copy of it."""
-    state = load_if_intact(paths) if run.deleted and paths.cluster_json.exists() else None
-    return run.deleted and (state is None or state.run_id != run.run_id)
+def _warn_of_loss(run: Run, state: ClusterState | None, notify: Callable[[str], None]) -> None:
+    """Say if the stop discards data, because the folder of the run is given up."""
+    if run.deleted and not (state and has_data_on_disk(Paths(run.state, None), state)):
+        notify(
+            f"warning: the files in {run.state} were deleted while the nodes ran, so the data in "
+            "their memory is discarded; a copy of that folder may lack the latest writes"
+        )
 
 
 def _end_out_of_reach(run: Run) -> StopResult:
@@ -162,7 +175,9 @@ def end_run(
     deleted = describe_wipe(paths, state) if wipe else ""
     extend: Extension = list
     if run is not None and is_memory_needed and not wipe:
-        extend = require_stoppable(paths, state, [node.name for node in state.nodes], notify)
+        _warn_of_loss(run, state, notify)
+        if not run.deleted:
+            extend = require_stoppable(paths, state, [node.name for node in state.nodes], notify)
     supervisor = Supervisor(paths)
     if wipe:
         _end_gateway(state.run_id, _WIPED_GATEWAY_SECONDS)

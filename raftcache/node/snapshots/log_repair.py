@@ -19,7 +19,8 @@ from raftcache.node.interfaces import OpenedState
 from raftcache.node.scheduler import LOG_TIMERS, Task
 from raftcache.raft.types import Entry, HardState, Index, Term
 from raftcache.storage.advice import with_absolute_paths
-from raftcache.storage.files import FileStatus, file_sizes
+from raftcache.storage.files import FileStatus, file_sizes, join
+from raftcache.storage.identity import IDENTITY_NAME
 from raftcache.storage.snapshot_file import StoredSnapshot
 from raftcache.storage.wal import Wal
 
@@ -66,11 +67,25 @@ class LogRepair:
         """The files at the previous step of the repair. Only the thread of the log uses them."""
         self._failure = ""
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether files are lost, and can't be stored again."""
+        return bool(self._node.lost_files and (self._failure or self._node.is_cluster_deleted))
+
+    def is_directory_missing(self) -> bool:
+        """Look for the identity now, because the regular check may be seconds away."""
+        opened = self._opened
+        path = join(opened.directory, IDENTITY_NAME)
+        return opened.wal is not None and opened.files.status(path) is None
+
     def alarms(self) -> list[str]:
         """Return an alarm until the directory is complete again."""
-        if not self._node.lost_files:
+        node = self._node
+        if not node.lost_files:
             return []
-        alarm = log_deleted(self._node.lost_files, self._failure)
+        alarm = log_deleted(
+            node.lost_files, self._failure, is_cluster_deleted=node.is_cluster_deleted
+        )
         return [with_absolute_paths(alarm, self._opened.directory)]
 
     def save(self, done: Callable[[RaftCacheError | None], None]) -> None:

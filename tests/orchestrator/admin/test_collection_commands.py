@@ -226,7 +226,11 @@ def test_backup_restores_collections(shell, cache, ask, keys, tmp_path, source):
     if source == "running":
         shell.document("snapshot", "save", path)
     elif source == "memory":  # This is how the data is saved if the cluster's folder was deleted.
-        data = data_in_memory(msgspec.convert(shell.remembered(), ClusterState), ProgressNotes())
+        data = data_in_memory(
+            msgspec.convert(shell.remembered(), ClusterState),
+            shell.status("ok")["leader"],
+            ProgressNotes(),
+        )
         with open_snapshot(data, "0" * 32, tmp_path, ProgressNotes()) as reader:
             shutil.copy(reader.path, path)
     shell.document("down")

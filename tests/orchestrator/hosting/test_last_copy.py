@@ -16,7 +16,7 @@ from raftcache.status import SnapshotProgress, Status
 from tests.support.views import Replies
 
 SAVING = Loss(log_deleted(["identity"], ""))
-FAILING = Loss(log_deleted(["identity"], "the disk is full"))
+FAILING = Loss(log_deleted(["identity"], "the disk is full"), cannot_store=True)
 
 
 @pytest.fixture

@@ -346,6 +346,14 @@ def test_a_node_that_is_only_behind_is_no_problem_of_the_data():
     assert not diagnosed(3, leader=None, n1={"last_index": 60}).data_problems()
 
 
+@pytest.mark.parametrize("failure", ["", "the disk is full"])
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_the_advice_on_lost_files_does_not_depend_on_the_text_of_the_alarm(failure, has_failed):
+    status = {"alarms": [log_deleted(["wal"], failure)], "repair_failed": has_failed}
+
+    assert bool(diagnosed(3, n2=status).advice()) != has_failed
+
+
 def test_no_repair_is_advised_that_cannot_work():
     alarms = [log_deleted(["wal"], "the disk is full"), snapshot_lost(4)]
 

@@ -7,9 +7,9 @@ import pytest
 from msgspec.structs import replace
 
 from orchestrator.verification.simulation.world.disk import SimulatedDisk
-from raftcache.alarms import cannot_store_again
 from raftcache.errors import StorageError
 from raftcache.node.snapshots.log_repair import FILE_CHECK_MS, REPAIR_MS
+from raftcache.status import Status
 from raftcache.storage.recovery import Recovery
 from raftcache.storage.wal_format import NEXT_NAME, segment_number
 from tests.support.disks import truncate
@@ -144,7 +144,7 @@ def test_an_outdated_copy_on_a_full_disk_keeps_the_alarm_and_is_never_started(lo
 
     alarm = alarms_after_check(cluster)[-1]
 
-    assert cannot_store_again(alarm)
+    assert Status.of(cluster.ask(name, "status")).repair_failed
     assert "No space left" in alarm
     assert not cluster.ask(name, "set", key=b"refused", value=b"")["ok"]
     assert not cluster.ask(name, "snapshot", admin=True)["ok"]
@@ -269,3 +269,27 @@ def test_terms_do_not_rise_while_a_majority_cannot_store_its_votes():
     cluster.run_ms(3_000)
 
     assert cluster.ask(sound, "status")["term"] == term
+
+
+@pytest.mark.parametrize("others", ["have not noticed", "one has lost files", "one is down"])
+def test_a_leader_without_files_stays_if_no_other_node_can_be_elected(others):
+    cluster, leader, followers = ready(profile=SNAPPY)
+    fill(cluster, leader, 1)
+    if others == "one has lost files":
+        swap(cluster.hosts[followers[0]], {})
+        alarms_after_check(cluster)
+    elif others == "one is down":
+        cluster.kill(followers[0])
+    cluster.run_ms(FILE_CHECK_MS)
+    for name in cluster.names if others == "have not noticed" else [leader]:
+        swap(cluster.hosts[name], {})
+
+    cluster.process(leader).server.snapshots.log_repair._begin_check()
+    cluster.ask(leader, "status")
+    cluster.run_ms(3_000)
+
+    assert cluster.process(leader).server.has_lost_files
+    assert cluster.leader() == leader
+    assert cluster.ask(leader, "get", key=b"any")["ok"]
+    running = followers[1:] if others == "one is down" else followers
+    assert {cluster.ask(name, "status")["role"] for name in running} == {"follower"}
