@@ -135,6 +135,12 @@ class ForwardedRequests:
         """Remove and return all requests."""
         return self._take_if(lambda *_: True)
 
+    def take_reads_before(self, term: Term) -> list[Pending]:
+        """Remove and return the reads that were sent to the leader of an earlier term."""
+        return self._take_if(
+            lambda pending, sent_to: sent_to[1] < term and pending.request.query is not None
+        )
+
     def take_other_than(self, leader: ServerId, term: Term) -> list[Pending]:
         """Remove and return the requests that were sent to another leader or in another term.
 

@@ -1,6 +1,7 @@
 """Keeps linearizable reads until their read index is known and applied (thesis §6.4)."""
 
 from collections.abc import Callable
+from itertools import filterfalse
 
 from raftcache.node.context import NodeContext
 from raftcache.node.messages.pending import (
@@ -20,6 +21,8 @@ REPLY_BYTES_PER_TURN = 4 * 1024 * 1024
 """After replies of this size, further reads wait for the next turn."""
 GETS_PER_STEP = 32
 """After this many reads of single keys the time limit of the turn is checked."""
+APPLY_WAIT_MS = 50
+"""How long a read waits for a follower to apply its read index, before it goes to the leader."""
 
 
 class ReadQueue:
@@ -33,8 +36,10 @@ class ReadQueue:
         self.collected: list[Pending] = []
         """The reads that wait for the next round. A read never joins a round that has begun."""
         self.rounds: list[RequestGroup] = []
-        self.released: list[tuple[Index, RequestGroup]] = []
-        """The rounds whose read index is known. Invariant: each is also in ``rounds``."""
+        self.released: list[tuple[Index, RequestGroup, int]] = []
+        """The rounds whose read index is known, and since when. Each is also in ``rounds``."""
+        self.overdue_index: Index = 0
+        """The highest read index that this node has not applied in time."""
         self.count = 0
         """Invariant: the number of reads in ``collected`` and ``rounds``."""
         self._is_turn_over = False
@@ -72,7 +77,24 @@ class ReadQueue:
 
     def release(self, index: Index, groups: list[RequestGroup]) -> None:
         """Record that the reads of these rounds may be answered once ``index`` is applied."""
-        self.released.extend((index, group) for group in groups)
+        self.released.extend((index, group, self._node.now_ms) for group in groups)
+
+    def take_overdue(self) -> list[Pending]:
+        """Remove and return the reads that have waited too long for entries to be applied.
+
+        Watches and the reads of other nodes stay, because they can't be forwarded.
+        """
+        node = self._node
+        overdue: list[Pending] = []
+        for index, group, since_ms in self.released:
+            if node.now_ms - since_ms < APPLY_WAIT_MS:
+                break
+            if index > node.store.last_applied:
+                self.overdue_index = max(self.overdue_index, index)
+                overdue += filter(_can_be_forwarded, group.requests)
+                group.requests = list(filterfalse(_can_be_forwarded, group.requests))
+        self.count -= len(overdue)
+        return overdue
 
     def take_round(self, group: RequestGroup) -> list[Pending]:
         """Remove a round, and return its reads."""
@@ -87,15 +109,18 @@ class ReadQueue:
         applied = self._node.store.last_applied
         still = []
         self._is_turn_over = False
-        for index, group in self.released:
+        for index, group, since_ms in self.released:
+            if not group.requests:
+                self.rounds.remove(group)
+                continue
             if index > applied or self._is_turn_over:
-                still.append((index, group))
+                still.append((index, group, since_ms))
                 continue
             left = self._answer_group(group.requests)
             self.count -= len(group.requests) - len(left)
             if left:
                 group.requests = left
-                still.append((index, group))
+                still.append((index, group, since_ms))
             else:
                 self.rounds.remove(group)
         self.released = still
@@ -146,3 +171,7 @@ class ReadQueue:
         collected, self.collected = self.collected, []
         self.released, self.count = [], 0
         return collected
+
+
+def _can_be_forwarded(pending: Pending) -> bool:
+    return pending.request.watch is None and type(pending.origin) is ClientOrigin

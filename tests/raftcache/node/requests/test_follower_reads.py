@@ -2,10 +2,12 @@
 
 import pytest
 
-from raftcache.node.requests import router
+from raftcache.node.requests import read_queue, router
+from raftcache.node.requests.read_queue import APPLY_WAIT_MS
 from raftcache.protocol.peer import PeerFrame
+from raftcache.raft.core import Raft
 from raftcache.raft.messages import AppendEntries, PreVote, ReadIndex, ReadIndexResponse
-from tests.support.simulated_nodes import elected, isolate, keep_copies, lose
+from tests.support.simulated_nodes import caught_up, elected, isolate, keep_copies, lose, ready
 
 
 def asks(_source: str, _target: str, frame: PeerFrame) -> bool:
@@ -28,7 +30,8 @@ def test_follower_serves_linearizable_reads() -> None:
     assert {reply["leader"]["id"] for reply in replies} == {leader}
 
 
-def test_follower_read_waits_until_the_read_index_is_applied() -> None:
+def test_follower_read_waits_until_the_read_index_is_applied(monkeypatch) -> None:
+    monkeypatch.setattr(read_queue, "APPLY_WAIT_MS", 1_000)
     cluster, leader, (follower, _) = elected()
     lose(
         cluster,
@@ -185,3 +188,104 @@ def test_lagging_follower_forwards_reads_to_the_leader(monkeypatch: pytest.Monke
     reply = cluster.ask(follower, "get", key=b"a")
 
     assert (reply["node"], reply["value"]) == (leader, b"9")
+
+
+READS = {
+    "get": {"key": b"a"},
+    "range": {"prefix": b"a"},
+    "next_job": {"prefix": b"queue/mail/"},
+    "batch": {"ops": [{"op": "get", "key": b"a"}]},
+}
+
+
+def delay_applying(monkeypatch, cluster, name):
+    """Let a node apply nothing, as if its next entries were expensive."""
+    slow = cluster.process(name).server.raft
+    take, has_unapplied = Raft._take_committed, Raft.has_unapplied.fget
+    monkeypatch.setattr(Raft, "_take_committed", lambda raft: () if raft is slow else take(raft))
+    monkeypatch.setattr(
+        Raft, "has_unapplied", property(lambda raft: raft is not slow and has_unapplied(raft))
+    )
+
+
+@pytest.fixture
+def one_entry_behind(monkeypatch):
+    cluster, leader, (follower, _) = ready()
+    delay_applying(monkeypatch, cluster, follower)
+    cluster.ask(leader, "set", key=b"a", value=b"1")
+    return cluster, leader, follower
+
+
+@pytest.mark.parametrize("op", READS)
+def test_reads_go_to_the_leader_until_a_slow_entry_is_applied(one_entry_behind, monkeypatch, op):
+    cluster, leader, follower = one_entry_behind
+
+    first = cluster.ask(follower, op, **READS[op])
+    questions = keep_copies(cluster, asks)
+    second = cluster.ask(follower, op, **READS[op])
+
+    assert [(reply["ok"], reply["node"]) for reply in (first, second)] == [(True, leader)] * 2
+    assert not questions
+    assert cluster.process(follower).server.router.is_idle
+    assert cluster.process(follower).server.router.reads.count == 0
+    monkeypatch.undo()
+    caught_up(cluster)
+    assert cluster.ask(follower, "get", key=b"a")["node"] == follower
+
+
+def test_a_read_is_overdue_exactly_at_the_limit(one_entry_behind):
+    cluster, _, follower = one_entry_behind
+    server = cluster.process(follower).server
+    reads = server.router.reads
+    cluster.request(follower, "get", key=b"a")
+    cluster.run_until(lambda: bool(reads.released))
+
+    server.now_ms = reads.released[0][2] + APPLY_WAIT_MS - 1
+    assert reads.take_overdue() == []
+    server.now_ms += 1
+    assert len(reads.take_overdue()) == 1
+
+
+def test_a_waiting_read_is_forwarded_when_a_snapshot_install_begins(one_entry_behind):
+    cluster, leader, follower = one_entry_behind
+    server = cluster.process(follower).server
+    call = cluster.request(follower, "get", key=b"a")
+    cluster.run_until(lambda: bool(server.router.reads.released))
+
+    server.raft.pause_apply(paused=True)
+    cluster.run_until(lambda: call.done)
+
+    assert (call.reply["node"], call.reply["value"]) == (leader, b"1")
+
+
+def test_a_watch_stays_when_the_reads_of_its_round_are_forwarded(one_entry_behind, monkeypatch):
+    cluster, leader, follower = one_entry_behind
+    watch = cluster.request(follower, "watch", key=b"a", wait_ms=0)
+    assert cluster.ask(follower, "get", key=b"a")["node"] == leader
+
+    monkeypatch.undo()
+    cluster.run_until(lambda: watch.done)
+
+    assert (watch.reply["node"], watch.reply["events"]) == (follower, [])
+
+
+def test_a_forwarded_read_survives_the_loss_of_the_leader(one_entry_behind):
+    cluster, leader, follower = one_entry_behind
+    lost = keep_copies(cluster, lambda _, to, frame: to == leader and frame.forwarded, lost=True)
+    call = cluster.request(follower, "get", key=b"a", timeout_ms=60_000)
+    cluster.run_until(lambda: bool(lost))
+
+    cluster.kill(leader)
+    cluster.run_until(lambda: call.done)
+
+    assert call.reply["value"] == b"1"
+
+
+def test_a_replaying_leader_passes_its_reads_to_its_successor(one_entry_behind):
+    cluster, leader, follower = one_entry_behind
+    assert cluster.ask(leader, "leader_transfer", admin=True, to=follower)["ok"]
+
+    reply = cluster.ask(follower, "get", key=b"a", timeout_ms=10_000)
+
+    assert reply["value"] == b"1"
+    assert reply["node"] != follower
