@@ -151,7 +151,7 @@ class Foreground:
             signal.signal(number, signal.SIG_IGN)
         self._follow_folder()
         with suppress(NoCluster):
-            stopped = stop_cluster(self._paths, notify=self._console.note)
+            stopped = stop_cluster(self._paths, at_once=True, notify=self._console.note)
             return report_stop(self._console, stopped)
         return EXIT_OK
 

@@ -39,6 +39,7 @@ from .config.cluster_file import parse_spec, read_spec
 from .config.spec import PORT_BAND, REDIS_OFFSET
 from .folder.state import first_nodes, load, locked, port_offsets, save
 from .lifecycle.cleanup import CleanupStack
+from .lifecycle.stop import stop_cluster
 from .processes.child_environment import JOB_URL, REDIS_URL
 from .processes.ports import PortReservation, is_free, reserve_ports
 from .processes.watchdog import Watchdog
@@ -212,7 +213,9 @@ class TemporaryCluster(CleanupStack):
 
     def _stop(self, *, wipe: bool) -> None:
         with suppress(NoCluster):  # it was never started
-            if leftovers := self.cluster.down(wipe=wipe).leftovers.found:
+            if leftovers := stop_cluster(
+                self.cluster.paths, wipe=wipe, at_once=True
+            ).leftovers.found:
                 raise CheckFailed("still there: " + "; ".join(leftovers))
 
     def __enter__(self) -> Self:

@@ -4,6 +4,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -71,7 +72,7 @@ def run_stop(call: CommandCall) -> None:
         bin/cluster stop leader
         bin/cluster stop one-follower --for 10s
     """
-    _inject(call, "stop", "stopped", process_control.stop)
+    _inject(call, "stop", "stopped", partial(process_control.stop, notify=call.console.note))
 
 
 @command(PROCESSES, DURATION, NO_WAIT)

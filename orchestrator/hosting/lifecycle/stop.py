@@ -38,6 +38,7 @@ from ..processes.ports import is_free, is_used_by_others, owner_of
 from ..processes.process import Extension, command_line, processes_of_run, terminate, wait_gone
 from ..processes.runs import Run, find_runs, run_in
 from ..supervision.supervisor import GATEWAY_STOP_SECONDS, Supervisor
+from .final_snapshots import take_final_snapshots
 
 GRACE_SECONDS = 5.0
 """Time for a node to transfer the leadership, sync its log and end, before it gets SIGKILL."""
@@ -77,11 +78,16 @@ class StopResult(msgspec.Struct, frozen=True):
 
 
 def stop_cluster(
-    paths: Paths, *, wipe: bool = False, notify: Callable[[str], None] = lambda _: None
+    paths: Paths,
+    *,
+    wipe: bool = False,
+    at_once: bool = False,
+    notify: Callable[[str], None] = lambda _: None,
 ) -> StopResult:
     """Stop the cluster, check that nothing is left, and with ``wipe`` delete its data.
 
-    This also works after supervisord or an earlier `down` was killed.
+    This also works after supervisord or an earlier `down` was killed. With ``at_once``, the nodes
+    take no snapshot to shorten their next start.
 
     Raises:
         NoCluster: there is no cluster in this folder.
@@ -100,7 +106,7 @@ def stop_cluster(
 
     load_cluster()  # the lock file needs the folder
     with locked(paths, "down"):
-        return end_run(paths, load_cluster(), wipe=wipe, notify=notify)
+        return end_run(paths, load_cluster(), wipe=wipe, at_once=at_once, notify=notify)
 
 
 def stop_run(run_id: str, notify: Callable[[str], None] = lambda _: None) -> StopResult:
@@ -160,6 +166,7 @@ def end_run(
     state: ClusterState,
     *,
     wipe: bool,
+    at_once: bool = False,
     is_memory_needed: bool = True,
     notify: Callable[[str], None] = lambda _: None,
 ) -> StopResult:
@@ -177,7 +184,10 @@ def end_run(
     if run is not None and is_memory_needed and not wipe:
         _warn_of_loss(run, state, notify)
         if not run.deleted:
-            extend = require_stoppable(paths, state, [node.name for node in state.nodes], notify)
+            names = [node.name for node in state.nodes]
+            if not at_once:
+                take_final_snapshots(paths, state, names, notify)
+            extend = require_stoppable(paths, state, names, notify)
     supervisor = Supervisor(paths)
     if wipe:
         _end_gateway(state.run_id, _WIPED_GATEWAY_SECONDS)

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.profile import Profile
+from raftcache.node.snapshots.when_due import LOAD_WINDOW_MS
 from raftcache.node.turn_budget import APPLY_MS, APPLY_STEPS, Budget
 from tests.support.simulated_nodes import (
     SNAPPY,
@@ -196,3 +197,81 @@ def test_a_growing_cache_takes_its_next_snapshot_later() -> None:
 
     assert due_bytes[1] == due_bytes[0]
     assert due_bytes[2] == pytest.approx(1.2 * due_bytes[0], rel=0.02)
+
+
+def with_long_replay(entries=2 * ENTRIES, **changes):
+    """Return a node that delays its next snapshot only because the snapshot is large."""
+    sizes = dict.fromkeys(("slice_bytes", "block_bytes", "pace_bytes"), 2**22)
+    cluster, node = with_much_data(**sizes, **changes)
+    cluster.published.clear()
+    fill(cluster, node, entries, size=1)
+    assert cluster.published[node, "snapshot_started"] == 0
+    return cluster, node
+
+
+def ask_if_worthwhile(cluster, node):
+    return cluster.ask(node, "snapshot", admin=True, if_worthwhile=True, timeout_ms=500)
+
+
+def rest(cluster, node):
+    """Let time pass with the heartbeats of an idle worker."""
+    for _ in range(3):
+        fill(cluster, node, 1, size=1)
+        cluster.run_ms(LOAD_WINDOW_MS)
+
+
+def restart(cluster, node):
+    cluster.kill(node)
+    cluster.start(node)
+    cluster.run_ms(LOAD_WINDOW_MS // 4)
+
+
+@pytest.mark.parametrize("occasion", [ask_if_worthwhile, rest, restart])
+@pytest.mark.parametrize(("entries", "taken"), [(ENTRIES // 2, 0), (2 * ENTRIES, 1)])
+def test_only_a_worthwhile_snapshot_is_taken_early(occasion, entries, taken) -> None:
+    cluster, node = with_long_replay(entries)
+
+    occasion(cluster, node)
+
+    assert cluster.published[node, "snapshot_taken"] == taken
+    assert ask_if_worthwhile(cluster, node)["skipped"]
+
+
+def test_no_snapshot_is_worthwhile_without_a_disk() -> None:
+    cluster, node = with_long_replay(durability="memory")
+
+    rest(cluster, node)
+
+    assert ask_if_worthwhile(cluster, node)["skipped"]
+    assert cluster.published[node, "snapshot_started"] == 0
+
+
+def test_a_node_at_rest_takes_one_snapshot_in_ten_minutes() -> None:
+    cluster, node = with_long_replay()
+    rest(cluster, node)
+    fill(cluster, node, 2 * ENTRIES, size=1)
+
+    cluster.run_ms(570_000)
+    assert cluster.published[node, "snapshot_taken"] == 1
+    cluster.run_ms(45_000)
+    assert cluster.published[node, "snapshot_taken"] == 2
+
+
+def test_a_light_steady_load_is_no_rest() -> None:
+    cluster, node = with_long_replay(entries=0)
+
+    for _ in range(2 * ENTRIES):
+        fill(cluster, node, 1, size=1)
+        cluster.run_ms(1_000)
+
+    assert cluster.published[node, "snapshot_started"] == 0
+    assert "index" in ask_if_worthwhile(cluster, node)
+
+
+def test_a_snapshot_stays_worthwhile_until_it_is_stored() -> None:
+    cluster, node = with_long_replay()
+    cluster.process(node).worker.paused = True
+    rest(cluster, node)
+    assert cluster.published[node, "snapshot_started"] == 1
+
+    assert ask_if_worthwhile(cluster, node)["error"] == "timeout"
