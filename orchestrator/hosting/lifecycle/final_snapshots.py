@@ -38,8 +38,8 @@ class _SnapshotWait:
         """Return whether to ask the node again after this reply to the request for a snapshot."""
         if reply is None:  # A node that has never answered may be suspended.
             return bool(self._indexes)
-        # Compatibility with 0.7.0: its nodes refuse ``if_worthwhile``.
-        if reply.get("skipped") or reply.get("error") == "bad_request":
+        # Compatibility with 0.7.0: its nodes refuse ``if_worthwhile``, as all older nodes do.
+        if reply.get("skipped") or reply.get("error") in {"unsupported", "bad_request"}:
             return False
         if reply.get("ok") or reply.get("error") == "timeout":
             return True

@@ -62,7 +62,9 @@ def take(paths, monkeypatch):
     return run
 
 
-@pytest.mark.parametrize("reply", [SKIPPED, None, {"ok": False, "error": "bad_request"}])
+@pytest.mark.parametrize(
+    "reply", [SKIPPED, None, {"error": "unsupported"}, {"error": "bad_request"}]
+)
 def test_a_small_silent_or_older_node_is_asked_once(take, reply):
     assert take([reply]) == (1, [])
 
