@@ -73,7 +73,7 @@ def await_ready(
             diagnosis = view.diagnose()
             missing = diagnosis.missing_majority()
             awaited = _awaited(view, diagnosis)
-            not_ready = [name for name in awaited if name in wanted]
+            not_ready = [name for name in awaited if name in wanted] or _expiring_keys(view)
             is_settled = view.leader is not None or missing is not None
             if is_settled and not not_ready:
                 _require_usable_data(diagnosis, wanted)
@@ -104,6 +104,12 @@ def _awaited(view: ClusterView, diagnosis: Diagnosis) -> list[str]:
     late = [node.name for node in view.nodes if node.state != "ready" or node.name in blocking]
     stuck = diagnosis.cut_off(late) + diagnosis.with_lost_entries
     return [name for name in late if name not in stuck]
+
+
+def _expiring_keys(view: ClusterView) -> list[str]:
+    """Return the leader if it removes expired keys: until then, not even a ready node serves."""
+    leaders = [node for node in view.nodes if node.name == view.leader]
+    return [node.name for node in leaders if node.reported.requests_wait_for == "expiry"]
 
 
 def _lacks_files(view: ClusterView, not_ready: list[str], began: float) -> bool:

@@ -80,6 +80,9 @@ class StartProgress:
             self._notes.say("waiting: " + ", ".join(lines))
 
     def _step_of(self, node: NodeView, view: ClusterView) -> _Phase:
+        if node.applied is not None and node.reported.requests_wait_for == "expiry":
+            words = f"removes expired keys ({node.reported.sizes.keys:,} still stored)"
+            return _Phase("expiring", node.applied, words)
         if node.applied is not None:
             return _transfer(node, view) or _applying(node.applied, view)
         found = [_RESTORED.search(line) for line in self._last_log_lines(node.name)]

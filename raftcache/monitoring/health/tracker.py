@@ -31,7 +31,7 @@ DECISIVE: Final = {
         "voters_outgoing",
         "faults",
     ),
-    "status": ("pid", "term", "role", "caught_up", "alarms", "trusted_keys"),
+    "status": ("pid", "term", "role", "caught_up", "requests_wait_for", "alarms", "trusted_keys"),
 }
 """The fields of regular events whose change can change the judgement."""
 PROCESS_STATES: Final = {

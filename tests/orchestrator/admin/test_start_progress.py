@@ -266,3 +266,27 @@ def test_the_conditions_of_wait(other, holding):
     conditions, nodes = ["leader", "caught-up", "ready"], [node("n1"), other]
     assert [one for one in conditions if access._holds(one, view_of(*nodes))] == holding
     assert not any(access._holds(one, view_of(*nodes, leader=None)) for one in conditions)
+
+
+def expiring(applied):
+    status = {"requests_wait_for": "expiry", "sizes": {"keys": 9_000 - 1_000 * applied}}
+    return view_of(node("n1", state="behind", applied=applied, status=status), node("n2"))
+
+
+def test_the_removal_of_expired_keys_is_progress_while_it_advances(start):
+    waits = [start.see(50, expiring(applied)) for applied in (1, 2, 3, 3, 3)]
+
+    assert waits == [True, True, True, True, False]
+    assert start.lines[0] == "waiting: n1 removes expired keys (8,000 still stored)"
+
+
+def test_the_start_of_a_follower_waits_for_the_removal_of_expired_keys(tmp_path, monkeypatch):
+    done = view_of(node("n1"), node("n2"))
+    views = iter([expiring(1), expiring(2), done])
+    monkeypatch.setattr(readiness, "observe", lambda *_: next(views))
+    monkeypatch.setattr(readiness, "OTHERS_SECONDS", -1)
+    monkeypatch.setattr(readiness, "prober_of", lambda *_: Prober({}))
+    monkeypatch.setattr(readiness, "find_unrecoverable", lambda *_: None)
+    paths = Paths(tmp_path / "cluster.yaml", tmp_path)
+
+    assert readiness.await_ready(paths, None, seconds=SECONDS, names=["n2"]) is done

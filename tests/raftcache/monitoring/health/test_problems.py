@@ -62,3 +62,24 @@ def test_evictions_count_only_while_they_are_recent():
 
     assert evictions.count(2 * recent_ms - 1) == RECENT_MINUTES * 60
     assert evictions.count(3 * recent_ms) == 0
+
+
+@pytest.mark.parametrize("are_followers_ready", [False, True])
+@pytest.mark.parametrize(
+    ("reason", "work"), [("replay", "replayed its log"), ("expiry", "removed the expired keys")]
+)
+def test_a_leader_that_cannot_serve_yet_is_a_problem(reason, work, are_followers_ready):
+    follower = {"caught_up": are_followers_ready}
+    leader = {"caught_up": False, "requests_wait_for": reason}
+
+    health = judged(3, n1=leader, n2=follower, n3=follower)
+
+    assert health.problems == (f"requests are not served until n1 has {work}",)
+    assert (health.verdict, health.tolerance) == ("degraded", "no node can serve yet")
+
+
+@pytest.mark.parametrize("leader", [{"caught_up": False}, {"requests_wait_for": "replay"}])
+def test_a_leader_that_is_only_busy_or_has_just_caught_up_serves(leader):
+    health = judged(3, n1=leader)
+
+    assert (health.problems, health.tolerance) == ((), "1 node may fail")

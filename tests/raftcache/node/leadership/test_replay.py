@@ -116,6 +116,7 @@ def test_a_session_survives_a_start_with_a_long_replay(monkeypatch, dead_count):
             cluster.start(name)
         cluster.run_ms(10_000)
         assert state_of(cluster, cluster.leader()).is_replaying
+        assert cluster.ask(cluster.leader(), "status")["requests_wait_for"] == "replay"
 
     leader = cluster.elect()
     assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
