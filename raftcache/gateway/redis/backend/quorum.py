@@ -48,6 +48,7 @@ class Quorum:
         self._probe_answered_at = -math.inf
         self._probe_failed_at = -math.inf
         self._request_failed_at = -math.inf
+        self._recovered_at = -math.inf
 
     @property
     def is_reached(self) -> bool:
@@ -74,6 +75,10 @@ class Quorum:
     def has_failed_since(self, moment: float) -> bool:
         """Return whether any request was unanswered after a time of the monotonic clock."""
         return self._request_failed_at >= moment
+
+    def has_recovered_since(self, moment: float) -> bool:
+        """Return whether an outage has ended after a time of the monotonic clock."""
+        return self._recovered_at >= moment
 
     def check_after_queueing(self, context: CommandContext, queued_at: float) -> None:
         """Fail a command that has queued behind unanswered requests, so timeouts do not add up.
@@ -177,6 +182,7 @@ class Quorum:
                     return
         finally:
             self._recovering = None
+            self._recovered_at = monotonic()
 
     async def _probe_once(self) -> None:
         try:

@@ -38,6 +38,7 @@ from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS
 from raftcache.gateway.redis.backend.command_queue import BUSY_CONNECTIONS, BatchingDelay
 from raftcache.gateway.redis.backend.database_locks import MustWaitError
+from raftcache.gateway.redis.backend.quorum import Quorum
 from raftcache.gateway.redis.backend.drain import withheld
 from raftcache.gateway.redis.commands.effects import databases_of
 from raftcache.gateway.redis.limits import SCRIPTS_PER_COMMIT_MAX
@@ -208,7 +209,11 @@ class Scheduler:
             finished = await self._run(
                 batch, group, responder, list(declared | dict.fromkeys(undeclared))
             )
-            if finished is None or _drop_abandoned(group) or self._withhold_jobs(group, finished):
+            if (
+                finished is None
+                or _drop_abandoned(group, self._backend.quorum)
+                or self._withhold_jobs(group, finished)
+            ):
                 return _Attempt.ABANDONED
             checked = [check["key"] for check in finished.changes.conditions]
             self._predictor.note_undeclared(group[0].keys, set(checked).difference(declared))
@@ -328,14 +333,14 @@ class Scheduler:
         return _Attempt.CONFLICT
 
 
-def _drop_abandoned(group: list[ScriptTransaction]) -> bool:
-    """Fail the transactions whose clients disconnected while waiting for a database lock.
+def _drop_abandoned(group: list[ScriptTransaction], quorum: Quorum) -> bool:
+    """Fail the transactions whose clients disconnected while waiting for a lock or a quorum.
 
     Return whether any transaction of the group now has an outcome.
     """
     for transaction in group:
         try:
-            if transaction.has_waited:
+            if transaction.has_waited or quorum.has_recovered_since(transaction.context.started_at):
                 transaction.check_client()
         except ReplyError as error:
             transaction.set_outcome(error.detached())

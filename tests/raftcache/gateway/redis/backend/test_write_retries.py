@@ -1,9 +1,12 @@
 """Every kind of write is applied at most once, and is dropped if its client gives up first."""
 
+import asyncio
 import socket
+from concurrent.futures import Future
 
 import pytest
 
+from raftcache.gateway.redis.scripts.workers import Workers
 from tests.support.lua import needs_lua
 from tests.support.redis_cluster import COMMAND_SECONDS, JOBS, OK, is_write, read, run, send
 from tests.support.redis_gateway import command
@@ -79,6 +82,32 @@ def test_a_write_is_dropped_if_its_client_leaves_during_an_outage(cluster, text)
 
     assert b"-UNCERTAIN" not in leaving.read_to_end()
     assert [staying.read(), *run(staying, PUSH)] == [b":0\r\n", b":1\r\n"]
+
+
+@needs_lua
+@pytest.mark.processes
+@pytest.mark.parametrize("text", [SCRIPT, f"MULTI; {SCRIPT}; EXEC"])
+def test_an_abandoned_script_is_dropped_if_its_preparation_outlasts_the_outage(
+    cluster, monkeypatch, text
+):
+    staying, leaving = cluster.connect(JOBS), cluster.connect(JOBS)
+    run(staying, f"{text}; DEL done")
+    may_continue = Future()
+    monkeypatch.setattr(Workers, "prepare", lambda _: asyncio.wrap_future(may_continue))
+    cluster.lose_majority()
+    send(staying, "LLEN done")
+    cluster.pass_deadlines()
+    send(leaving, text)
+    cluster.settle()
+    leaving.socket.shutdown(socket.SHUT_WR)
+    cluster.settle()
+    cluster.recover()
+    assert staying.read() == b":0\r\n"
+
+    may_continue.set_result(None)
+
+    assert b"-UNAVAILABLE" in leaving.read_to_end()
+    assert staying.ask("LLEN", "done") == b":0\r\n"
 
 
 def test_a_queued_write_is_dropped_if_its_client_has_given_up(cluster):
