@@ -17,9 +17,10 @@ from raftcache.status import Status
 
 from ...admin.cluster import ClusterInfo
 from ...admin.data.client import TIMEOUT_SECONDS
-from ...errors import NoCluster, TryAgain, UsageError
+from ...errors import NoCluster, OrchestratorError, TryAgain, UsageError
 from ...hosting.folder.authentication import owner_key_file
-from ...hosting.folder.paths import cluster_variables
+from ...hosting.folder.paths import Paths, cluster_variables
+from ...hosting.folder.state import load_existing
 from ...hosting.processes.child_environment import FENCE_CREATE_REV, FENCE_KEY
 from ...hosting.processes.job import EXIT_SIGNALLED
 from ...hosting.processes.job_cleanup import GRACE_SECONDS_WITHOUT_LOCK
@@ -101,7 +102,7 @@ def run_lock(call: CommandCall) -> int:
     state = call.cluster.load()
     endpoints = [node.client for node in state.nodes]
     key = _credential_path(call)
-    variables = cluster_variables(call.paths if call.remote is None else None, endpoints, key)
+    variables = cluster_variables(_local_paths(call, state), endpoints, key)
     link_seconds = 0 if call.remote is None else call.remote.link_seconds
     timeout = call.request_seconds(options.timeout) + link_seconds
     with Client(endpoints, timeout=timeout, session_ttl=options.ttl / 1_000, key=key) as client:
@@ -146,6 +147,17 @@ def _check_cluster(client: Client[bytes], state: ClusterInfo) -> None:
             hint=f"{PROGRAM} up   needs these ports; for other ports, set `base_port` in"
             " cluster.yaml",
         )
+
+
+def _local_paths(call: CommandCall, state: ClusterInfo) -> Paths | None:
+    """Return the paths of the cluster, also if endpoints have named the cluster of this folder."""
+    if call.remote is None:
+        return call.paths
+    with suppress(OrchestratorError):
+        local = load_existing(call.paths)
+        if local.cluster_id == state.cluster_id:
+            return call.paths
+    return None
 
 
 def _fence_variables(held: Held) -> dict[str, str]:

@@ -88,6 +88,14 @@ def test_the_child_of_a_remote_lock_does_not_stop_the_local_cluster(shell, remot
     assert shell("get", "name")[1] == "default\n"
 
 
+def test_the_child_of_a_lock_manages_the_local_cluster_if_the_endpoints_are_its_own(shell):
+    [endpoint] = Cluster.at(shell.folder / "cluster.yaml").client_endpoints
+
+    code, _, err = shell("--endpoints", endpoint, "lock", "l", "--", "sh", "-c", f"{CLUSTER} up")
+
+    assert code == 0, err
+
+
 @pytest.mark.parametrize(("endpoints", "is_kept"), [("b:1,c:1", True), ("c:1", False)])
 def test_a_gateway_is_inherited_only_within_its_cluster(monkeypatch, endpoints, is_kept):
     monkeypatch.setenv("RAFTCACHE_FILE", "outer.yaml")
