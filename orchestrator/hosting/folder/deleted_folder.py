@@ -31,9 +31,11 @@ def rescue_advice(pid: int) -> list[str]:
     folder = folder_of(pid)
     if folder is None or folder.foreign or not folder.deleted or not cluster_folder_of(pid):
         return []
-    command = f"{PROGRAM} --state {shell_word(str(folder.path.parent))}"
+    state = folder.path.parent
+    command = f"{PROGRAM} --state {shell_word(str(state))}"
     return [
         "the latest writes of that cluster may be only in its memory",
+        f"with `authentication`, first put a copy of {state} back: it has your credential",
         f"{command} snapshot save FILE   saves its keys, for `snapshot restore`",
         f"{command} down   stops it, and discards what is in memory",
     ]

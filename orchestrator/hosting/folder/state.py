@@ -71,6 +71,9 @@ class ClusterState(ClusterInfo, kw_only=True):
     """The last value of ``nodes`` in cluster.yaml that was applied, or overridden by a command.
     Only another value is an edit. None if it is unknown."""
 
+    is_size_intended: bool = False
+    """False while ``nodes_in_file`` may itself be an edit, as in an earlier release's folder."""
+
     change: MembershipChange | None = None
     """A membership change that is under way or was interrupted."""
 
@@ -161,6 +164,7 @@ def new_state(spec: Spec, nodes: int, base_port: int) -> ClusterState:
         durability=spec.durability,
         nodes=first_nodes(spec.host, base_port, nodes),
         nodes_in_file=spec.nodes,
+        is_size_intended=True,
     )
 
 
@@ -241,6 +245,7 @@ def unreachable_data_hint() -> str:
     """Return the hint for a running cluster whose deleted state can't be rebuilt."""
     return (
         "its nodes do not answer; with `authentication`, your credential was in that folder\n"
+        "to save the keys, put a copy of the folder back, and repeat the command; otherwise:\n"
         f"{PROGRAM} down && {PROGRAM} up   discards their data, and creates an empty cluster"
     )
 

@@ -287,19 +287,23 @@ def require_same_identity(paths: Paths, state: ClusterState, spec: Spec) -> None
         BadConfiguration: its name or its addresses differ.
     """
     require_own_file(Paths(paths.state, paths.file), state)  # also if only --state was given
+    addresses = (
+        f"the cluster here uses {state.host} and base_port {state.base_port}; the addresses of "
+        "its nodes can't be changed"
+    )
+    problems = {}  # by the line that undoes the edit
     if state.cluster and spec.cluster != state.cluster:  # "" after cluster.json was rebuilt
-        raise BadConfiguration(
-            f"the cluster here is called '{state.cluster}', not '{spec.cluster}'",
-            hint=f"write cluster: {state.cluster}   in {paths.file_name}\n"
-            + _new_cluster_hint(state),
+        problems[f"cluster: {state.cluster}"] = (
+            f"the cluster here is called '{state.cluster}', not '{spec.cluster}'"
         )
-    moved = spec.base_port is not None and spec.base_port != state.base_port
-    if moved or spec.host != state.host:
-        setting = f"base_port: {state.base_port}" if moved else f"host: {state.host}"
+    if spec.base_port not in {None, state.base_port}:
+        problems[f"base_port: {state.base_port}"] = addresses
+    if spec.host != state.host:
+        problems[f"host: {state.host}"] = addresses
+    if problems:
+        undo = "".join(f"write {line}   in {paths.file_name}\n" for line in problems)
         raise BadConfiguration(
-            f"the cluster here uses {state.host} and base_port {state.base_port}; the addresses of "
-            "its nodes can't be changed",
-            hint=f"write {setting}   in {paths.file_name}\n" + _new_cluster_hint(state),
+            "\n".join(dict.fromkeys(problems.values())), hint=undo + _new_cluster_hint(state)
         )
 
 

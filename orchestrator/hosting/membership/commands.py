@@ -92,6 +92,7 @@ class LocalOperation(Operation):
     def _override_file(self) -> None:
         """Keep `up` from undoing this operation because of an earlier edit of ``nodes``."""
         self.state.nodes_in_file = read_nodes_in_file(self.paths, self.state)
+        self.state.is_size_intended = True
 
     def transfer(self, texts: Sequence[str] = ()) -> Transfer:
         """Transfer the leadership, or raise NoQuorum."""

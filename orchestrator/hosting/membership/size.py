@@ -32,6 +32,6 @@ def size_warning(paths: Paths, state: ClusterState, wanted: int) -> list[str]:
 def size_edit_warning(paths: Paths, state: ClusterState) -> list[str]:
     """Return the same warning, unless a command is known to have chosen the size."""
     wanted = read_nodes_in_file(paths, state)
-    if wanted is None or wanted == state.nodes_in_file:
+    if wanted is None or (wanted == state.nodes_in_file and state.is_size_intended):
         return []
     return size_warning(paths, state, wanted)

@@ -218,10 +218,6 @@ class _Collector:
         self._shown: dict[str, ProcessState] = {}
         self._members_ms = 0.0
         self._play: dict[str, Any] | None = None
-        # supervisord starts the gateway in the folder that has this file.
-        self._is_slow_motion = (
-            bool(read_variable(RUN_ID_VARIABLE)) and Path(SLOW_MOTION_FILE).exists()
-        )
 
     def connect(self) -> None:
         """Receive from the present nodes."""
@@ -383,5 +379,6 @@ class _Collector:
             "gateway": self._own_process.describe(self._context.settings),
             "incidents": self._incidents.count,
             "play": self._play,
-            "slow_motion": self._is_slow_motion,
+            # supervisord starts the gateway in the folder that has this file.
+            "slow_motion": bool(read_variable(RUN_ID_VARIABLE)) and Path(SLOW_MOTION_FILE).exists(),
         }

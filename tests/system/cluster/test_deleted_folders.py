@@ -89,6 +89,24 @@ def test_a_moved_project_is_told_how_to_save_the_writes_that_it_lacks(tmp_path):
             new("down")
 
 
+@pytest.mark.parametrize("is_of_this_run", [False, True])
+def test_with_authentication_the_keys_are_saved_once_a_copy_is_back(tmp_path, is_of_this_run):
+    state = tmp_path / ".cluster"
+    with cluster_in(tmp_path, ONE_NODE + "authentication: true\n") as shell:
+        if not is_of_this_run:
+            shell.document("down")
+        copy_in_use(state, tmp_path / "copy")
+        shell.document("up")
+        shell.document("set", "late", "kept")
+        delete_in_use(state)
+        save = ("snapshot", "save", "saved")
+        assert "put a copy of the folder back" in shell(*save)[2]
+
+        (tmp_path / "copy").rename(state)
+
+        assert shell.document(*save)["keys"] == 1
+
+
 def test_a_refused_stop_advises_a_way_to_save_the_keys(tmp_path):
     folder = tmp_path / ".cluster/nodes/n1"
     with cluster_in(tmp_path, ONE_NODE) as shell:

@@ -105,12 +105,16 @@ def test_up_only_warns_if_the_folder_does_not_tell_whether_nodes_was_edited(shel
     edit(shell, nodes=1)
     shell.document("up")
     state = shell.remembered()
-    del state["nodes_in_file"]
+    del state["nodes_in_file"], state["is_size_intended"]
     (shell.folder / ".cluster/cluster.json").write_text(json.dumps(state))
     edit(shell, nodes=3)
 
     for _ in range(2):
         assert "bin/cluster scale 3" in shell.document("up")["warnings"][0]
+        assert "bin/cluster scale 3" in shell.status("ok")["size_edit"]
+
+    shell.document("scale", "1")
+    assert shell.status("ok")["size_edit"] == ""
 
 
 @pytest.mark.parametrize(
@@ -134,10 +138,12 @@ def test_up_names_the_command_instead_of_an_unsafe_restart(shell, settings, more
 
 def test_status_names_every_edit_that_needs_a_full_restart(shell):
     shell.document("up", "--nodes", "1")
-    edit(shell, restart="never", authentication=True)
+    edit(shell, restart="never", authentication=True, cluster="new", host="127.0.0.2")
 
     problem = shell.status("ok")["file_problem"]
 
+    assert "write cluster: demo " in problem
+    assert "write host: 127.0.0.1 " in problem
     assert "authentication:" in problem
     assert "restart: never" in problem
 
@@ -187,10 +193,25 @@ def test_slow_motion_lasts_until_down(shell):
     assert "slow motion is on" in shell("status")[1]
     assert shell.status("ok")["nodes"][0]["status"]["settings"]["heartbeat_ms"] == 100
     code, _, err = shell("up", "--slow", "3")
-    assert (code, "bin/cluster down && bin/cluster up --slow 3" in err) == (78, True)
+    assert (code, "bin/cluster down && bin/cluster up --slow 3" in err) == (0, True)
+    assert shell.status("ok")["slow"] == 2
 
     shell.document("down")
     assert "slow motion" not in shell("status")[1] + shell("up")[1]
+
+
+def test_another_speed_is_applied_only_if_no_node_runs(shell):
+    def heartbeats():
+        return {node["status"]["settings"]["heartbeat_ms"] for node in shell.status("ok")["nodes"]}
+
+    shell.document("up")
+    shell.document("stop", "one-follower")
+    assert "--slow 2 is not in force" in shell.document("up", "--slow", "2")["warnings"][-1]
+    assert heartbeats() == {50}
+
+    shell.document("stop", "all")
+    assert shell.document("up", "--slow", "2")["slow"] == 2
+    assert heartbeats() == {100}
 
 
 def test_a_gateway_that_has_only_just_started_is_not_restarted(shell, monkeypatch):

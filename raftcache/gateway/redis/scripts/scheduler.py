@@ -38,8 +38,8 @@ from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS
 from raftcache.gateway.redis.backend.command_queue import BUSY_CONNECTIONS, BatchingDelay
 from raftcache.gateway.redis.backend.database_locks import MustWaitError
-from raftcache.gateway.redis.backend.quorum import Quorum
 from raftcache.gateway.redis.backend.drain import withheld
+from raftcache.gateway.redis.backend.quorum import Quorum
 from raftcache.gateway.redis.commands.effects import databases_of
 from raftcache.gateway.redis.limits import SCRIPTS_PER_COMMIT_MAX
 from raftcache.gateway.redis.resp.replies import Reply, ReplyError
