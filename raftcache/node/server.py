@@ -47,6 +47,7 @@ from .leadership.transfer import Transfers
 from .live_events import LiveEvents, LiveTopic
 from .log_thresholds import LogThresholds
 from .maintenance.maintenance import Maintenance
+from .maintenance.real_time import HostClocks, RealTime
 from .membership.changes import MEMBER_OPS, Membership
 from .membership.peers import Announcement, PeerRegistry
 from .memory.evictor import Evictor
@@ -120,6 +121,7 @@ class Server(NodeContext):
         random: draws election timeouts.
         publish: takes events.
         leases: when read leases are used, and their clock.
+        clocks: measure the time for which the cluster has not run.
         setup: what only a process has.
     """
 
@@ -139,6 +141,7 @@ class Server(NodeContext):
         random: Random,
         publish: EventSink,
         leases: LeaseSetup,
+        clocks: HostClocks,
         setup: ServerSetup = ServerSetup(),  # noqa: B008 - a frozen value
     ) -> None:
         raft = Raft(
@@ -180,6 +183,7 @@ class Server(NodeContext):
         """When the last early election was to begin."""
         self._output = Effects([], [])
         self._now_us = leases.now_us
+        self._clocks = clocks
         self._leases = LeasePolicy(self, leases)
         raft.honour_earlier_promise()
         self._create_parts(recovered.identity, snapshots, setup)
@@ -192,7 +196,8 @@ class Server(NodeContext):
     ) -> None:
         """Create each part after the parts that it needs."""
         random = self._random
-        self.maintenance = maintenance = Maintenance(self, self._now_us)
+        real_time = RealTime(self, self._clocks, snapshots.opened)
+        self.maintenance = maintenance = Maintenance(self, self._now_us, real_time)
         self._quota = Quota(self, Evictor(self, maintenance.usage), maintenance.time.present_ms)
         entries = EntryBuilder(self, maintenance, self._quota, random)
         process_id = random.getrandbits(PROCESS_BITS)
@@ -508,6 +513,7 @@ class Server(NodeContext):
         self.membership.give_up("is stopping")
         self.transfers.give_up(f"{self.info.node_id} is stopping: `status` shows which node leads")
         self.operations.close()
+        self.maintenance.real_time.store_if_changed()
         return Effects(self.replies.take(), self.outbox.take())
 
     def _administer(self, pending: Pending) -> None:
@@ -548,8 +554,10 @@ class Server(NodeContext):
             result = self.router.reads.read(request.query)
             self.replies.result(pending, result, age_ms=self.leader_contact_ms)
         # Not `now_ms`: the lease must be valid after the request has arrived.
-        elif type(request.query) is not Get or not self.router.reads.answer_at_once(
-            pending, self._now_us()
+        elif (
+            type(request.query) is not Get
+            or self._clocks.since_boot() >= self.maintenance.time.gap_from_s
+            or not self.router.reads.answer_at_once(pending, self._now_us())
         ):
             self.router.route(pending)
 

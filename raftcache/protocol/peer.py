@@ -80,6 +80,26 @@ class RefusedWrite(msgspec.Struct, frozen=True, array_like=True, gc=False):
     until_ms: int
 
 
+class ClockQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A leader's request for a :class:`ClockReport`. Its fields identify the measurement."""
+
+    term: Term
+    since_boot_ms: int
+
+
+class ClockReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The real time of the cluster by the sender's clocks, and the stopped time that it includes.
+
+    ``real_ms`` is None if the sender does not know it. ``heard_ms`` is the last cluster time that
+    its process has heard from a leader, or None if it has heard no time.
+    """
+
+    query: ClockQuery
+    real_ms: int | None
+    stopped_ms: int
+    heard_ms: int | None
+
+
 class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Everything that one node sends to another after one step.
 
@@ -87,7 +107,8 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     the newest command version that the sender can read. ``time_ms`` is the cluster time, sent only
     by a leader (others: 0). ``reply_to`` is the sender's peer endpoint, which a lagging receiver
     may not have in its log yet. ``clock_id`` identifies the clock by which the sender honours read
-    leases (0: none). ``refusals`` count only if the sender is the leader.
+    leases (0: none). ``refusals`` count only if the sender is the leader. So does ``stopped_ms``,
+    the total time for which the cluster time has stood still (before command version 11: None).
     """
 
     cluster_id: str
@@ -105,6 +126,9 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     keys_read: list[KeysRead] = []
     clock_id: int = 0
     refusals: tuple[RefusedWrite, ...] = ()
+    stopped_ms: int | None = None
+    clock_queries: list[ClockQuery] = []
+    clock_reports: list[ClockReport] = []
 
 
 _encoder = msgspec.msgpack.Encoder()

@@ -86,8 +86,9 @@ def run_rules(state: RaftState) -> None:
     """Run the rules of this file in their order, if there are reads."""
     if state.read_waiting or state.follower_reads or state.read_under_way is not None:
         rule_release_reads(state)
-        rule_use_lease(state)
-        rule_start_round(state)
+        if not state.holds_reads:
+            rule_use_lease(state)
+            rule_start_round(state)
         rule_release_reads(state)  # A lone voter confirms its own round.
         rule_ask_all(state)
         rule_ask_leader(state)

@@ -50,6 +50,7 @@ from .model.commands import (
     RejectedOperation,
     ReservingStep,
     ResizeHistory,
+    SkipTime,
     UnknownCommands,
     decode_entry,
 )
@@ -249,6 +250,8 @@ class StateMachine:
         if stamp_ms is not None:
             assert stamp_ms >= keyspace.time_ms, "cluster time never falls"
             keyspace.time_ms = stamp_ms
+            if commands and type(commands[0]) is SkipTime:
+                self._restart_timeouts()
             if keyspace.times.next_ms <= stamp_ms and keyspace.command_version >= TIMES_VERSION:
                 keyspace.times.add(keyspace.store_rev + 1, stamp_ms)
             is_due = keyspace.deadlines.next_ms <= stamp_ms or keyspace.sessions.due_ms <= stamp_ms
@@ -291,8 +294,7 @@ class StateMachine:
         """
         assert index == self.last_applied + 1, "entries are applied in order and once"
         if begins_term:
-            self.keyspace.sessions.begin_term(self.keyspace.time_ms)
-            self.keyspace.transactions.begin_term(self.keyspace.time_ms)
+            self._restart_timeouts()
         self._advance(index)
 
     def read(self, query: Query, has_time: Callable[[], bool] | None = None) -> Result:
@@ -348,6 +350,10 @@ class StateMachine:
         self.keyspace.changed_keys.trim()
         self.keyspace.deadlines.compact()
         self._digests.append(self.keyspace.digest())
+
+    def _restart_timeouts(self) -> None:
+        self.keyspace.sessions.begin_term(self.keyspace.time_ms)
+        self.keyspace.transactions.begin_term(self.keyspace.time_ms)
 
     def _expire_due(self) -> None:
         """Remove the transactions, sessions and keys that are due, the earliest first.
@@ -420,5 +426,6 @@ _HANDLERS: Final[Mapping[type, Handler]] = {
     Compact: _compact,
     ResizeHistory: _resize_history,
     RecordBackup: _record_backup,
+    SkipTime: lambda _context, _command: _DONE,
     RejectedOperation: _reject,
 }

@@ -240,7 +240,7 @@ class SimulatedCluster:
     def is_settled(self) -> bool:
         """Return whether the leader and all running nodes have applied the same, complete log."""
         leader = self.leader()
-        if leader is None:
+        if leader is None or self.process(leader).server.raft.state.holds_reads:
             return False
         state = self.process(leader).server.raft.state
         return state.commit_index == state.log.last_index >= state.term_start_index and all(

@@ -11,7 +11,7 @@ A mutation with a session and a sequence number (``seq``) is executed once, howe
 - Results of operations on collections are always cached, because a popped element exists nowhere
   else. ``result_limits`` limits them.
 - A session expires ``ttl_ms`` after its last keepalive, or after the beginning of the present term
-  if that was later, because a client could not reach the former leader.
+  or the end of a skipped gap if that was later, because a client could not reach a leader.
 - All limits are part of the command version, because all servers must agree.
 - The digest of the table is a sum, like that of the keys.
 """
@@ -112,7 +112,7 @@ class Sessions:
         return (self._digest_sum + mixed(self.last_id, self.floor_ms, 0, 0)) & MASK
 
     def begin_term(self, time_ms: int) -> None:
-        """Restart the time to live of every session, because a new term begins."""
+        """Restart the time to live of every session, because a term begins or a gap ends."""
         if self.last_id:
             self.floor_ms = time_ms
 

@@ -144,7 +144,7 @@ class ModelStore:
                 (c.Get, c.Range, c.Stat, c.CheckDigest, c.Compact, c.ResizeHistory, c.RecordBackup),
                 lambda _: None,
             ),
-            c.RangeWithCollections: lambda _: None,
+            **dict.fromkeys((c.RangeWithCollections, c.SkipTime), lambda _: None),
             **dict.fromkeys((c.CollectionRead, c.CollectionWrite), self._on_collection),
             c.CollectionMove: self._move,
             c.CollectionPop: self._pop,
@@ -214,13 +214,15 @@ class ModelStore:
         self.index += 1
         assert entry.index == self.index, "entries come in order"
         if entry.kind is not EntryKind.COMMANDS:
-            if entry.kind is EntryKind.NOOP and self._last_id:
-                self._floor_ms = self.time_ms
+            if entry.kind is EntryKind.NOOP:
+                self._restart_timeouts()
             return
         stamp_ms, commands = c.decode_entry(entry.data)
         first_event = len(self.events)
         if stamp_ms is not None:
             self.time_ms = stamp_ms
+            if c.SkipTime() in commands:
+                self._restart_timeouts()
             self._expire_due()
             if self.version >= NOTIFICATIONS_VERSION:
                 self._expire_used(commands)
@@ -232,6 +234,10 @@ class ModelStore:
             self._apply_command(command)
         if self.version >= c.ClaimJob.since:
             self._remove_rest_of_jobs({event[2] for event in self.events[first_event:]})
+
+    def _restart_timeouts(self) -> None:
+        if self._last_id:
+            self._floor_ms = self.time_ms
 
     def _expire_used(self, commands: Sequence[Any]) -> None:
         for key in sorted(self.keys.keys() & redis_keys_in(commands)):

@@ -12,7 +12,6 @@ from raftcache import limits
 from raftcache.client.requests.maps import Result
 from raftcache.common.formats.redis_databases import CHANNELS_PREFIX
 from raftcache.operations import HELD_PREFIX, REDIS_PREFIXES
-from raftcache.raft.types import Entry, EntryKind
 from raftcache.store.apply import transaction_commit
 from raftcache.store.collections.values import Collection, pages_of
 from raftcache.store.machine import StateMachine
@@ -114,12 +113,10 @@ class ModelWithTransactions(ModelStore):
             _check_growth(store, number, len(transaction.retimed))
             check_pre_images(store, number)
 
-    def apply(self, entry: Entry) -> None:
-        """Apply the next committed entry. A new leader renews all transactions."""
-        super().apply(entry)
-        if entry.kind is EntryKind.NOOP:
-            for transaction in self.open.values():
-                transaction.renewed_ms = self.time_ms
+    def _restart_timeouts(self) -> None:
+        super()._restart_timeouts()
+        for transaction in self.open.values():
+            transaction.renewed_ms = self.time_ms
 
     def _expire_due(self) -> None:
         self._abort_if(lambda transaction: transaction.deadline_ms <= self.time_ms)

@@ -18,6 +18,7 @@ from raftcache.node.interfaces import Effects, NodeInfo, OpenedState
 from raftcache.node.join.joiner import Joiner, draw_claim
 from raftcache.node.join.without_state import JoinTarget
 from raftcache.node.leadership.read_lease import LeaseSetup
+from raftcache.node.maintenance.real_time import HostClocks
 from raftcache.node.messages.outbox import Outgoing
 from raftcache.node.monitoring.events import EventBridge
 from raftcache.node.scheduler import Task
@@ -228,9 +229,13 @@ class Process:
             random=self.random,
             publish=partial(self._world.on_event, self.name),
             leases=LeaseSetup(profile.read_lease, self._environment.clock_id, self.clock.now_us),
+            clocks=HostClocks(self._environment.directory.boot_id, self._true_s, self._true_s),
         )
         self.is_open = True
         return self.server
+
+    def _true_s(self) -> float:
+        return self._world.scheduler.now_us / 1e6
 
     def _info(self, incarnation: int) -> NodeInfo:
         directory = self._environment.directory
