@@ -71,7 +71,7 @@ class SimulatedCluster:
         self._retired: set[str] = set()
         numbers = range(1, profile.nodes + 1)
         configuration = bootstrap_configuration(tuple(map(member_at, numbers)))
-        self.checks = Checks(configuration)
+        self.checks = Checks(configuration, self.scheduler, profile)
         self.hosts: dict[str, SimulatedHost] = {}
         for number in numbers:
             host = SimulatedHost(number, profile)
@@ -124,7 +124,7 @@ class SimulatedCluster:
         random = Random(f"{self.seed}/{name}/{host.lives}")
         self._keep_process(name, "running")
         try:
-            host.process = Process(self, host.environment(), random, self.profile)
+            host.process = Process(self, host.environment(self.scheduler), random, self.profile)
         except Killed:
             host.disk.kill_process()
             self.note(f"{name} died while it started")
@@ -147,7 +147,18 @@ class SimulatedCluster:
         assert not host.is_running, f"{name} runs"
         host.disk.crash(Random(f"{self.seed}/{name}/{host.lives}/cut"))
         host.boot_id = f"after life {host.lives}"
+        host.booted_ms = self.scheduler.true_ms
         self.note(f"{name} lost power")
+
+    def sleep(self, duration_ms: int) -> None:
+        """Suspend all hosts. Their monotonic clocks stand still."""
+        self.note(f"all hosts sleep for {duration_ms} ms")
+        self.scheduler.slept_ms += duration_ms
+
+    def step_wall_clock(self, name: str, step_ms: int) -> None:
+        """Set the wall clock of a host forward or back."""
+        self.note(f"{name}: its wall clock steps by {step_ms} ms")
+        self.hosts[name].wall_offset_ms += step_ms
 
     def stop(self, name: str) -> None:
         """Send SIGTERM."""

@@ -37,6 +37,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Each node that is added is followed by another one at once."""
     diverge_state: bool = False
     """At the end, the state of one node is made to diverge."""
+    checks_outages: bool = False
+    """Check how much keys age in each outage. All running nodes must reach each other."""
     narrow: bool = False
     """Limits are tiny; see ``world.patches``."""
     page_items: int = 0

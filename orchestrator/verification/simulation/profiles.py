@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from .aliases import alias_of, name_of
-from .nemesis.all_faults import ADMIN_WRITES, COMPANIONS, GENERAL, GROUPS, LEASE_FAULTS
+from .nemesis.all_faults import ADMIN_WRITES, COMPANIONS, GENERAL, GROUPS, LEASE_FAULTS, TIME_FAULTS
 from .nemesis.crash_points import NEEDS, POINTS
 from .profile import Profile
 from .workload.requests import PLAIN_KEYS, SESSION_KEYS
@@ -383,6 +383,23 @@ PROFILES: Final[dict[str, Draw]] = {
         clients=3,
         think_us=(0, 20_000),
         mix=_MIXES[4],
+    ),
+    # The pauses let the nodes notice a step of their wall clocks before the next fault.
+    "real_time": _variant(
+        draw_sessions,
+        checks_outages=True,
+        durability="fsync",
+        clock_rates=(1000,),
+        faults=(*tuple(TIME_FAULTS) * 2, "power", "stop", "kill_majority", "transfer"),
+        points=(),
+        slow_disk=0,
+        fault_pause_us=(400_000, 1_500_000),
+        think_us=(20_000, 400_000),
+        mix=_MIXES[3],
+    ),
+    "sleep": _variant(
+        draw_sessions,
+        faults=lambda _, profile: (*profile.faults, *("sleep_all",) * len(profile.faults)),
     ),
     "overload": draw_overload,
     "bounded": draw_bounded,

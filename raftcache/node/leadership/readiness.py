@@ -43,7 +43,8 @@ class ReadinessTracker:
     def has_caught_up(self) -> bool:
         """Whether this node has applied what its leader has committed until lately."""
         state = self._node.raft.state
-        if state.leader_id is None or (state.role is Role.LEADER and state.holds_reads):
+        skips_gap = state.role is Role.LEADER and state.holds_reads and not state.apply_paused
+        if state.leader_id is None or skips_gap:
             return False
         if self._has_applied(self._leader_commit):
             # This counts as a round, or the next commit would make a ready node seem behind.

@@ -25,13 +25,16 @@ from raftcache.raft.messages import (
 from raftcache.raft.types import Entry, EntryKind, HardState, Index, Role, ServerId, Term
 from raftcache.storage.recovery import Recovered
 
+from ..profile import Profile
 from ..world.calls import SimulatedCall, peer_frame
 from ..world.process import Process
+from ..world.scheduler import Scheduler
 from .durable_log import DurableLog, check_hard_state, have_majority
 from .elections import Elections
 from .messages import MessageInvariants
 from .model_transactions import ModelWithTransactions
 from .raft_state import ClusterChecks, check, check_movement, check_step, snapshot
+from .real_time import TimeChecks
 
 FULL_CHECK_TURNS = 200
 """Turns between two comparisons of whole logs; the cheap checks run in each turn."""
@@ -40,7 +43,9 @@ FULL_CHECK_TURNS = 200
 class Checks:
     """Checks all nodes of one run."""
 
-    def __init__(self, configuration: Configuration) -> None:
+    def __init__(
+        self, configuration: Configuration, scheduler: Scheduler, profile: Profile
+    ) -> None:
         self.enabled = True
         self.durable: dict[str, DurableLog] = {}
         self.digests: dict[Index, int] = {}
@@ -61,8 +66,7 @@ class Checks:
         """Called once for each entry, in order, when the first node knows that it is committed."""
         self._messages = MessageInvariants()
         self._cluster = ClusterChecks()
-        self._time_ms = 0
-        """The latest cluster time of any leader."""
+        self.time = TimeChecks(scheduler, profile, self.model)
         self._turns = 0
         self._compared: Index = 0
 
@@ -159,6 +163,7 @@ class Checks:
         store = process.server.store
         if state.role is Role.LEADER:
             self._check_leader(process)
+            self.time.on_leader(process, processes)
         before, known.state = known.state, snapshot(state, with_log=False)
         if before is not None:
             check_movement(before, state)
@@ -191,6 +196,7 @@ class Checks:
     def on_death(self, process: Process) -> None:
         """Record decisions of an unfinished turn: its messages may have been sent."""
         if self.enabled and process.is_open:
+            self.time.allow_skip(process)
             self._add_committed(process)
 
     def check_all(self, processes: list[Process]) -> None:
@@ -221,6 +227,7 @@ class Checks:
             entry = state.log.entry(index)
             self._cluster.add_committed(entry, state.current_term)
             self.model.apply(entry)
+            self.time.on_committed(entry)
             self.on_committed(entry)
             if entry.kind is EntryKind.CONFIGURATION:
                 self._add_configuration(decode_configuration(entry.data))
@@ -260,17 +267,10 @@ class Checks:
         assert is_stored, f"takes entry {index} for durable, and its disk lacks it"
 
     def _check_leader(self, process: Process) -> None:
-        """Check decisions of leaders: new voters, and cluster time."""
-        server = process.server
-        state = server.raft.state
-        time_ms = server.outbox.time_ms
+        """Check a leader's own vote, and its new voters."""
+        state = process.server.raft.state
         is_durable = self.durable[process.name].hard_state == state.hard_state
         assert is_durable, "leads before its own vote is durable (Figure 2)"
-        step_ms = state.options.election_ticks_min * server.tick_ms
-        # No pause, other clock or new leader lets it jump: nothing expires early.
-        is_slow = time_ms <= self._time_ms + step_ms
-        assert is_slow, f"cluster time jumps from {self._time_ms} to {time_ms} ms"
-        self._time_ms = max(self._time_ms, time_ms)
         index, newest = state.configurations[-1]
         if index > state.term_start_index and process.history.voters_index != index:
             process.history.voters_index = index

@@ -9,6 +9,7 @@ from . import leader_faults as leader
 from . import link_faults as link
 from . import membership_faults as member
 from . import process_faults as process
+from . import time_faults as time
 from .injector import FaultInjector, Kind, on_node
 
 GROUPS: Final = {
@@ -79,9 +80,14 @@ ADMIN_WRITES: Final = {
     "compact": Kind(process.compact, "compact the history through {}"),
     "record_backup": Kind(process.record_backup, "report a backup to {}"),
 }
+TIME_FAULTS: Final = {
+    "sleep_all": Kind(time.sleep_all, "suspend all hosts"),
+    "shut_down_all": Kind(time.shut_down_all, "kill all nodes for a long time"),
+    "step_wall_clocks": Kind(time.step_wall_clocks, "set the wall clocks of all hosts"),
+}
 GENERAL: Final = {name: kind for group in GROUPS.values() for name, kind in group.items()}
 """The kinds that are drawn with and without read leases."""
-KINDS: Final = {**GENERAL, **LEASE_FAULTS, **ADMIN_WRITES}
+KINDS: Final = {**GENERAL, **LEASE_FAULTS, **ADMIN_WRITES, **TIME_FAULTS}
 COMPANIONS: Final = {"restore_old_directory": ("lose_state", "lose_state")}
 """Other faults that some kinds need to have an effect."""
 

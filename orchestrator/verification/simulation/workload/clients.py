@@ -61,14 +61,14 @@ class Workload:
         self, client: int, node: str, op: str, fields: dict[str, Any], *, is_tracked: bool = True
     ) -> OpenRequest:
         """Return a request that starts now; if it is tracked, add it to the history."""
-        request = OpenRequest(client, node, op, fields, self.cluster.scheduler.now_us)
+        request = OpenRequest(client, node, op, fields, self.cluster.scheduler.true_us)
         if is_tracked:
             self.history.begin(request)
         return request
 
     def settle(self, request: OpenRequest, reply: dict[str, Any]) -> None:
         """Record the answer to a request."""
-        self.history.end(request, reply, self.cluster.scheduler.now_us)
+        self.history.end(request, reply, self.cluster.scheduler.true_us)
 
 
 class SimulatedClient:

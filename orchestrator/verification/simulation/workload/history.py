@@ -17,6 +17,7 @@ from ...checker.history import Operation, Result, Text
 from ...checker.linearizability import Verdict, check
 from ...generator import Fields, arguments_of
 from ..profile import Profile
+from ..world.scheduler import NORMAL_RATE
 from .requests import COUNTERS, KEYS, REGISTERS
 
 FINAL = -1
@@ -60,7 +61,7 @@ class RunHistory:
     def __init__(self, profile: Profile) -> None:
         self.request_count = 0
         rates = (*profile.clock_rates, RATE_MAX if "clock_rate" in profile.faults else 0)
-        self._clock_rate = None if "clock_jump" in profile.faults else max(rates)
+        self._clock_rate = None if "clock_jump" in profile.faults else max(NORMAL_RATE, *rates)
         self._open: dict[OpenRequest, None] = {}
         self._ended: list[Operation] = []
         self._stale_reads: list[Operation] = []

@@ -3,6 +3,7 @@
 from random import Random
 
 from raftcache.node.join.without_state import JoinTarget
+from raftcache.node.maintenance.real_time import HostClocks
 from raftcache.node.startup import DataDirectory
 from raftcache.raft.configuration import Configuration, Member, server_id_of
 from raftcache.raft.types import Index
@@ -13,6 +14,7 @@ from raftcache.storage.snapshot_file import snapshot_name, snapshot_position
 from ..profile import Profile
 from .disk import SimulatedDisk
 from .process import NodeEnvironment, Process
+from .scheduler import Scheduler
 
 CLUSTER_ID = "0123456789abcdef0123456789abcdef"
 
@@ -33,6 +35,10 @@ class SimulatedHost:
         self.durability = profile.durability
         self.boot_id = "simulated"
         """The id of the kernel's present boot."""
+        self.booted_ms = -number * 1_000_000
+        """The true time of that boot."""
+        self.wall_offset_ms = number * 7_000
+        """The wall clock less the true time."""
         self.join_peers: list[str] = []
         """The nodes that this node asks to join when it has no state. Empty: it doesn't start
         then."""
@@ -67,7 +73,7 @@ class SimulatedHost:
         )
         bootstrap(self.directory, identity, segment_bytes=self._segment_bytes, files=self.disk)
 
-    def environment(self) -> NodeEnvironment:
+    def environment(self, scheduler: Scheduler) -> NodeEnvironment:
         """Return the environment of a new process."""
         member = self.member
         directory = DataDirectory(
@@ -87,6 +93,11 @@ class SimulatedHost:
             target if self.join_peers else None,
             self.clock_rate,
             self.clock_id,
+            HostClocks(
+                self.boot_id,
+                since_boot=lambda: (scheduler.true_ms - self.booted_ms) / 1_000,
+                wall=lambda: (scheduler.true_ms + self.wall_offset_ms) / 1_000,
+            ),
         )
 
     def files(self) -> list[str]:

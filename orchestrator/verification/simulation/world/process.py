@@ -96,6 +96,7 @@ class NodeEnvironment(NamedTuple):
     clock_rate: int
     """The rate of its clock, in thousandths."""
     clock_id: int
+    clocks: HostClocks
 
 
 class SimulatedMemoryLog(MemoryLog):
@@ -229,13 +230,10 @@ class Process:
             random=self.random,
             publish=partial(self._world.on_event, self.name),
             leases=LeaseSetup(profile.read_lease, self._environment.clock_id, self.clock.now_us),
-            clocks=HostClocks(self._environment.directory.boot_id, self._true_s, self._true_s),
+            clocks=self._environment.clocks,
         )
         self.is_open = True
         return self.server
-
-    def _true_s(self) -> float:
-        return self._world.scheduler.now_us / 1e6
 
     def _info(self, incarnation: int) -> NodeInfo:
         directory = self._environment.directory

@@ -20,8 +20,22 @@ class Scheduler:
 
     def __init__(self) -> None:
         self.now_us = 0
+        self.slept_ms = 0
+        """For how long all hosts were suspended. ``now_us`` does not count that."""
+        self.has_exact_clocks = True
+        """Whether no monotonic clock has had another rate, or has jumped."""
         self._heap: list[tuple[int, int, Callable[[], object]]] = []
         self._count = 0
+
+    @property
+    def true_us(self) -> int:
+        """The time since the start of the run, with all sleep."""
+        return self.now_us + self.slept_ms * 1_000
+
+    @property
+    def true_ms(self) -> int:
+        """The same in whole milliseconds."""
+        return self.true_us // 1_000
 
     @property
     def now_ms(self) -> int:
@@ -65,6 +79,7 @@ class Clock:
         self._rate = rate
         self._since_us = scheduler.now_us
         self._shown_us = FIRST_MS * 1_000
+        scheduler.has_exact_clocks &= rate == NORMAL_RATE
 
     def now_us(self) -> int:
         """Return the clock's time in microseconds."""
@@ -85,6 +100,7 @@ class Clock:
             self._shown_us, self._since_us = self.now_us(), self._scheduler.now_us
             self._rate = rate
         self._shown_us += jump_ms * 1_000
+        self._scheduler.has_exact_clocks &= self._rate == NORMAL_RATE and not jump_ms
 
 
 class Trace:

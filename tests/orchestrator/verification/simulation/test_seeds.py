@@ -84,7 +84,8 @@ def test_invariants_hold_under_each_single_fault_kind(kind: str) -> None:
 
 
 def test_drawn_profiles_cover_all_faults_crash_points_and_sizes() -> None:
-    profiles = [draw_profile(seed) for seed in range(400)] + [draw_profile(1, "admin_writes")]
+    profiles = [draw_profile(seed) for seed in range(400)]
+    profiles += [draw_profile(1, name) for name in ("admin_writes", "real_time")]
 
     assert {kind for profile in profiles for kind in profile.faults} == set(KINDS)
     assert {point for profile in profiles for point in profile.points} == set(POINTS)

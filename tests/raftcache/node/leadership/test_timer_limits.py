@@ -150,7 +150,8 @@ def test_a_sleep_advances_the_cluster_time_but_a_pause_does_not(now_ms, ticks, s
 )
 def test_the_cluster_time_needs_a_majority_and_does_not_jump(silence, passed_ms, advanced_ms):
     node = leading()
-    time = ClusterTime(node, iter([0, passed_ms * 1_000]).__next__)
+    real = Mock(origin_ms=0, stopped_ms=0, since_boot_ms=lambda: 0)
+    time = ClusterTime(node, iter([0, passed_ms * 1_000]).__next__, real)
     time.advance()
     silence_followers(node, silence)
 

@@ -91,10 +91,9 @@ def test_all_nodes_show_the_time_of_the_new_leader_of_a_quiet_cluster(knows_the_
     cluster.elect()
     cluster.run_ms(1_000)
 
-    expected_ms = 14_000 if knows_the_time else 29_000
     for node in others:
         left_ms = cluster.ask(node, "get", key=b"a", read="local")["ttl_ms"]
-        assert expected_ms - 300 <= left_ms <= expected_ms + 500
+        assert 13_700 <= left_ms <= 14_500
 
 
 def test_many_keys_expire_in_few_entries() -> None:
@@ -169,7 +168,7 @@ def test_cluster_time_does_not_jump_after_a_leader_pause() -> None:
     put(cluster, leader, b"a", 2_000)
     cluster.pause(leader)
 
-    cluster.run_ms(60_000)
+    cluster.run_ms(59_000)
     cluster.resume(leader)
 
     assert is_there(cluster, leader, b"a")
@@ -251,8 +250,9 @@ def test_replicas_agree_on_expired_keys_despite_clock_drift(seed: int) -> None:
 
 def test_a_stalled_turn_moves_time_by_one_election_timeout_at_most() -> None:
     cluster, leader, _ = ready()
+    cluster.run_ms(100)
     server = cluster.process(leader).server
-    time = ClusterTime(server, lambda: server.now_ms * 1_000)
+    time = ClusterTime(server, lambda: server.now_ms * 1_000, server.maintenance.real_time)
     server.now_ms = 1_000
     time.advance()
     time.on_tick()
@@ -337,9 +337,9 @@ def test_a_pause_before_a_keepalive_is_read_does_not_shorten_the_session():
     assert ms_until_empty(cluster, leader) > TTL_MS - 10
 
 
-def test_full_cluster_restart_preserves_remaining_ttl() -> None:
+def test_full_cluster_restart_deducts_its_duration() -> None:
     cluster, leader, _ = ready()
-    put(cluster, leader, b"a", 5_000)
+    put(cluster, leader, b"a", 35_000)
     cluster.run_ms(200)
     for name in cluster.names:
         cluster.kill(name)

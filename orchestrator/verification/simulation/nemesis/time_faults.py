@@ -1,0 +1,34 @@
+"""Faults that test whether times to live count real time: sleep, reboots and wrong wall clocks."""
+
+from random import Random
+
+from .injector import FaultInjector
+from .process_faults import kill_all
+
+DURATIONS_MS = (5_000, 50_000, 70_000, 8 * 3_600_000)
+STEPS_MS = (10_000, 3_600_000, 400 * 86_400_000)
+
+
+def sleep_all(faults: FaultInjector, random: Random) -> None:
+    """Suspend all hosts, with their clients and the messages under way."""
+    faults.cluster.sleep(random.choice(DURATIONS_MS))
+
+
+def shut_down_all(faults: FaultInjector, random: Random) -> None:
+    """Kill or reboot all nodes for a long time. One host may return with its wall clock ahead."""
+    cluster = faults.cluster
+    kill_all(faults, random)
+    sleep_all(faults, random)
+    if len(cluster.names) > 2 and random.random() < 0.5:
+        cluster.step_wall_clock(cluster.names[0], random.choice(STEPS_MS))
+
+
+def step_wall_clocks(faults: FaultInjector, random: Random) -> bool:
+    """Set the wall clocks of all hosts while their nodes run."""
+    cluster = faults.cluster
+    if not cluster.checks.time.is_known_to_all(cluster.running):
+        return False
+    step_ms = random.choice((1, -1)) * random.choice(STEPS_MS)
+    for name in cluster.names:
+        cluster.step_wall_clock(name, step_ms)
+    return True
