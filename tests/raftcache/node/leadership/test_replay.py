@@ -4,7 +4,7 @@ import pytest
 
 from raftcache.node.leadership.replay import REPLAY_TIMEOUTS, ReplayWatch
 from raftcache.raft.core import Raft
-from tests.support.simulated_nodes import elected, fill, pause_disk
+from tests.support.simulated_nodes import elected, fill, pause_disk, ready
 
 
 def state_of(cluster, name):
@@ -122,3 +122,19 @@ def test_a_session_survives_a_start_with_a_long_replay(monkeypatch, dead_count):
     assert cluster.ask(leader, "session_keepalive", session=session)["ok"]
     cluster.run_ms(3_500)
     assert not cluster.ask(leader, "session_keepalive", session=session)["ok"]
+
+
+def test_the_leader_reports_that_requests_wait_while_it_removes_expired_keys():
+    cluster, leader, followers = ready()
+    cluster.ask(leader, "set", key=b"a", value=b"1", ttl_ms=60_000)
+    cluster.run_ms(100)
+
+    def reasons():
+        servers = [cluster.process(name).server for name in (leader, *followers)]
+        return [server.status()["requests_wait_for"] for server in servers]
+
+    cluster.sleep(3_600_000)
+    cluster.run_until(lambda: reasons() == ["expiry", None, None])
+
+    assert not cluster.ask(leader, "get", key=b"a")["found"]
+    assert reasons() == [None] * 3
