@@ -57,11 +57,11 @@ class TimeChecks:
             if (index, state.current_term) in self._proposed_ms:
                 break
             self._proposed_ms[index, state.current_term] = self._scheduler.true_ms
+        self.allow_skip(process)
         time_ms = server.outbox.time_ms
         is_slow = time_ms <= self._latest_ms + state.options.election_ticks_min * server.tick_ms
         assert is_slow, f"cluster time jumps from {self._latest_ms} to {time_ms} ms"
         self._latest_ms = max(self._latest_ms, time_ms)
-        self.allow_skip(process)
         last = self._last
         is_later = (state.current_term, time_ms) > (last.term, last.time_ms)
         if self._profile.checks_outages and time_ms and is_later:
@@ -77,9 +77,7 @@ class TimeChecks:
 
     def allow_skip(self, process: Process) -> None:
         """Accept the time of a leader that skips a gap. Its entries are checked when committed."""
-        time = process.server.maintenance.time
-        if time.gap is not None:
-            self._latest_ms = max(self._latest_ms, time.now_ms)
+        self._latest_ms = max(self._latest_ms, process.server.maintenance.time.skipped_to_ms)
 
     def on_committed(self, entry: Entry) -> None:
         """Check an entry that the model has just applied."""
@@ -93,10 +91,10 @@ class TimeChecks:
         if SkipTime() in commands:
             assert self._sessions == sessions, "a session expires through a gap"
             self._skipped_ms = stamp_ms
-            early_ms = stamp_ms - true_ms - self._lead_ms
-            is_early = early_ms > ROUNDED_MS and self._scheduler.has_exact_clocks
-            assert not is_early, f"a gap lets keys expire {early_ms} ms early"
-        elif not all(isinstance(command, _WITHOUT_CLIENT) for command in commands):
+        early_ms = stamp_ms - true_ms - self._lead_ms
+        is_early = early_ms > ROUNDED_MS and self._scheduler.has_exact_clocks
+        assert not is_early, f"the cluster time lets keys expire {early_ms} ms early"
+        if not all(isinstance(command, _WITHOUT_CLIENT) for command in commands):
             self._lead_ms = min(self._lead_ms, stamp_ms - true_ms)
 
     def _check_outage(self, time_ms: int, running: list[Process]) -> None:

@@ -9,6 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from raftcache.common.formats.job_keys import JOBS, encode_state, job_key
 from raftcache.node.maintenance.cluster_clock import ClusterTime
+from raftcache.storage.clock_file import CLOCK_NAME
 from raftcache.store.machine import EXPIRED_MAX
 from tests.support.effort import thinned
 from tests.support.simulated_nodes import isolate, open_session, ready
@@ -216,6 +217,8 @@ def test_a_restarted_leader_begins_with_the_last_stamp_of_its_log() -> None:
 
     for name in (leader, *others):
         cluster.kill(name)
+        host = cluster.hosts[name]
+        host.disk.remove(f"{host.directory}/{CLOCK_NAME}")  # as in an earlier release
     cluster.run_ms(1)
     cluster.up()
 
