@@ -29,6 +29,12 @@ class ClockRecord(msgspec.Struct, frozen=True):
     stopped_ms: int
     """The real time less the cluster time."""
 
+    def real_ms(self, boot_id: str, since_boot_ms: int, wall_ms: int) -> int:
+        """Return the real time at these readings. The wall clock counts only across boots."""
+        if boot_id == self.boot_id:
+            return since_boot_ms - self.boot_origin_ms
+        return wall_ms - self.wall_origin_ms
+
 
 class ClockFile:
     """The file in the directory of one incarnation of a node."""

@@ -17,13 +17,16 @@ from raftcache.client.client_key import ClientKey
 from raftcache.client.requests import maps
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.watch import FROM_NOW
-from raftcache.common.system.host import kernel_boot_id
+from raftcache.common.system.clocks import since_boot_s
+from raftcache.common.system.host import boot_clock_id, kernel_boot_id
 from raftcache.errors import RaftCacheError
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import Entry, EntryKind
 from raftcache.storage.backup import SnapshotStream
+from raftcache.storage.clock_file import ClockFile
 from raftcache.storage.directory import open_directory
 from raftcache.storage.files import OS_FILES
+from raftcache.storage.identity import Identity
 from raftcache.storage.recovery import Recovered
 from raftcache.storage.restore import load_machine, skip_revisions
 from raftcache.storage.snapshot_export import write_snapshot
@@ -50,6 +53,8 @@ from .paths import Paths
 from .state import ClusterState
 
 SLICE_BYTES = 256 * 1024
+CLOCK_MARGIN_MS = 1_000
+"""Is deducted from the time of a stopped node, which does not store small changes of its clocks."""
 
 
 class ClusterData(NamedTuple):
@@ -60,6 +65,8 @@ class ClusterData(NamedTuple):
     machine: StateMachine
     configuration: Configuration
     term: int
+    present_ms: int = 0
+    """The cluster time, including the time since the node has stopped; 0 if it is unknown."""
 
 
 class _LocalReader(OneShotClient):
@@ -95,7 +102,7 @@ def data_on_disk(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Clu
             "the data directories of a majority of the nodes are needed, but can't be read:\n"
             + "\n".join(problems)
         )
-    return _data(*best, notes)
+    return _data(*best, str(paths.data(best[0])), notes)
 
 
 def data_of_node(directory: str, cluster_id: str, name: str, notes: ProgressNotes) -> ClusterData:
@@ -104,7 +111,7 @@ def data_of_node(directory: str, cluster_id: str, name: str, notes: ProgressNote
     Raises:
         RaftCacheError: the data can't be read, or the node still runs.
     """
-    return _data(name, _read(directory, cluster_id, name), notes)
+    return _data(name, _read(directory, cluster_id, name), directory, notes)
 
 
 def data_in_memory(
@@ -134,6 +141,16 @@ def data_in_memory(
     return ClusterData(name, machine, Configuration(voters=()), 1)
 
 
+def present_time_ms(directory: str, identity: Identity | None) -> int:
+    """Return the cluster time with which a stopped node would continue now; 0 if it is unknown."""
+    record = None if identity is None else ClockFile(OS_FILES, directory, identity).read()
+    if record is None:
+        return 0
+    clock_id = boot_clock_id(kernel_boot_id())
+    real_ms = record.real_ms(clock_id, int(since_boot_s() * 1_000), time.time_ns() // 1_000_000)
+    return max(0, real_ms - record.stopped_ms - CLOCK_MARGIN_MS)
+
+
 def snapshot_stream(data: ClusterData, cluster_id: str, notes: ProgressNotes) -> SnapshotStream:
     """Begin a snapshot of the data."""
     run = data.machine.begin_snapshot()
@@ -143,7 +160,7 @@ def snapshot_stream(data: ClusterData, cluster_id: str, notes: ProgressNotes) ->
         configuration=data.configuration,
         store_rev=run.store_rev,
         contents=run.contents_version,
-        taken=SnapshotTime(time.time_ns() // 1_000_000, data.machine.time_ms),
+        taken=SnapshotTime(time.time_ns() // 1_000_000, max(data.machine.time_ms, data.present_ms)),
     )
     return SnapshotStream(cluster_id, meta, _slices(run, notes))
 
@@ -181,12 +198,13 @@ def _read(directory: str, cluster_id: str, node_id: str) -> Recovered:
     return found
 
 
-def _data(name: str, found: Recovered, notes: ProgressNotes) -> ClusterData:
+def _data(name: str, found: Recovered, directory: str, notes: ProgressNotes) -> ClusterData:
     return ClusterData(
         name,
         replay(found.snapshot, found.entries, notes),
         found.identity.configuration,
         _position(found)[0],
+        present_time_ms(directory, found.identity),
     )
 
 

@@ -51,7 +51,7 @@ def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn
         if options.restore:
             notes = ProgressNotes(notify)
             settings["node"]["discovery"] |= _restore_settings(
-                options.restore, folder / STATE, run, notes
+                options.restore, folder / STATE, run, notes, keep_ttl=options.keep_ttl
             )
         replace_if_changed(run / SETTINGS, format_json(settings))
         record_path(run)
@@ -128,7 +128,9 @@ def node_settings(options: NodeOptions) -> dict[str, Any]:
     return {"node": node, "http": options.http}
 
 
-def _restore_settings(source: str, state: Path, run: Path, notes: ProgressNotes) -> dict[str, str]:
+def _restore_settings(
+    source: str, state: Path, run: Path, notes: ProgressNotes, *, keep_ttl: bool = False
+) -> dict[str, str]:
     """Return the paths for ``--restore``. If it names a data folder, make a snapshot from that.
 
     A folder is for a cluster that has lost a majority of its disks. All entries of its log are
@@ -140,6 +142,7 @@ def _restore_settings(source: str, state: Path, run: Path, notes: ProgressNotes)
             restored, and the source is returned as it is.
         run: where the snapshot is written.
         notes: receives the progress.
+        keep_ttl: do not deduct the time since the node has stopped from times to live.
 
     Raises:
         BadConfiguration: the folder can't be read, or its node still runs.
@@ -159,6 +162,8 @@ def _restore_settings(source: str, state: Path, run: Path, notes: ProgressNotes)
                 hint="name the folder that was the --data of a node, or a saved snapshot",
             )
         data = data_of_node(str(old), identity.cluster_id, identity.node_id, notes)
+        if keep_ttl:
+            data = data._replace(present_ms=0)
         save_backup(snapshot_stream(data, identity.cluster_id, notes), made, notes, force=True)
     except (RaftCacheError, OSError) as error:
         raise BadConfiguration(f"--restore: {folder} can't be read: {error}") from error

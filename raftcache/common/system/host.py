@@ -11,6 +11,11 @@ _UUID_BYTES = 37
 """The size of a UUID as text, with the terminator."""
 
 
+def boot_clock_id(boot_id: str) -> str:
+    """Identify the clock of the time since this boot, which a time namespace can shift."""
+    return f"{boot_id or os.urandom(16).hex()} {namespace_of('time')}"
+
+
 def kernel_boot_id() -> str:
     """Return an ID that changes when the host boots; empty if the kernel does not tell it.
 

@@ -63,14 +63,12 @@ class RealTime:
         return int(self._clocks.since_boot() * 1_000)
 
     def now_ms(self) -> int | None:
-        """Return the real time, if this node knows it. The wall clock counts only across boots."""
+        """Return the real time, if this node knows it."""
         if self.origin_ms is not None:
             return self.since_boot_ms() - self.origin_ms
         if self._stored is None:
             return None
-        if self._stored.boot_id == self._clocks.boot_id:
-            return self.since_boot_ms() - self._stored.boot_origin_ms
-        return self._wall_ms() - self._stored.wall_origin_ms
+        return self._stored.real_ms(self._clocks.boot_id, self.since_boot_ms(), self._wall_ms())
 
     def lead(self, time_ms: int, real_ms: int, since_boot_ms: int) -> None:
         """Define, as the leader, that these three times coincide, and announce the result."""
