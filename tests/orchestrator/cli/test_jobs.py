@@ -257,7 +257,8 @@ def test_a_cluster_that_the_command_has_started_is_not_ended_with_it(
 ) -> None:
     other = Shell(place, "nodes: 1\nbase_port: auto\n")
     starts = "import subprocess, sys, time\nfrom pathlib import Path\n"
-    starts += "subprocess.run([sys.executable, '-P', '-m', 'orchestrator.cli', 'up'], check=True)\n"
+    starts += "up = ['orchestrator.cli', '--file', 'cluster.yaml', 'up']\n"
+    starts += "subprocess.run([sys.executable, '-P', '-m', *up], check=True)\n"
     starts += "Path('itself').touch(); time.sleep(1000)\n"
     try:
         with command(shell, place, "lock", "deployment", *python(starts)) as lock:
