@@ -34,7 +34,7 @@ class Lesson(NamedTuple):
     rule: Rule | None = None
 
 
-# The seeded bugs of the tests include these changes.
+# The seeded bugs of the tests include most of these changes.
 VOTES_FOR_ANY_LOG: Final = Edit(
     "raftcache.raft.election:_refusal",
     "if state.log.is_up_to_date(last_log_index, last_log_term):",
@@ -49,6 +49,9 @@ READS_BEFORE_OWN_COMMIT: Final = Edit(
     "raftcache.raft.read_index:rule_start_round",
     "state.commit_index < state.term_start_index",
     "False",
+)
+READS_BEFORE_GAP_ENDS: Final = Edit(
+    "raftcache.raft.read_index:run_rules", "not state.holds_reads", "True"
 )
 READS_WITHOUT_MAJORITY: Final = Edit(
     "raftcache.raft.read_index:rule_release_reads",
@@ -115,7 +118,7 @@ LESSONS: Final = (
             "commit-own-term",
             "A leader relies only on a committed entry of its own term (§5.4.2).",
             # Reads wait for such an entry too, which would hide the wrong commit from clients.
-            (COMMITS_OLDER_TERMS, READS_BEFORE_OWN_COMMIT),
+            (COMMITS_OLDER_TERMS, READS_BEFORE_OWN_COMMIT, READS_BEFORE_GAP_ENDS),
             "n1 committed x=2, an entry of an earlier term, by counting its copies, and a client "
             "read it. The next leader overwrote it: a lost write.",
         ),

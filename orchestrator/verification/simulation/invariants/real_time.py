@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import NamedTuple, get_args
 
 from raftcache.raft.types import Entry, EntryKind, Index, Term
-from raftcache.store.model.commands import AboutStore, SkipTime, decode_entry
+from raftcache.store.model.commands import AboutStore, Delete, Set, SkipTime, decode_entry
 from raftcache.store.model.records import NEVER
 
 from ..profile import Profile
@@ -15,7 +15,8 @@ from .model_store import ModelStore
 SHORT_OUTAGE_MS = 60_000
 ACCURACY_MS = 3_000
 ROUNDED_MS = 5
-_WITHOUT_CLIENT = get_args(AboutStore)
+_OF_LEADERS = (*get_args(AboutStore), Set, Delete)
+"""What a leader may propose with the time of its previous turn, because it starts no TTL."""
 
 
 class _Moment(NamedTuple):
@@ -94,7 +95,7 @@ class TimeChecks:
         early_ms = stamp_ms - true_ms - self._lead_ms
         is_early = early_ms > ROUNDED_MS and self._scheduler.has_exact_clocks
         assert not is_early, f"the cluster time lets keys expire {early_ms} ms early"
-        if not all(isinstance(command, _WITHOUT_CLIENT) for command in commands):
+        if not all(isinstance(command, _OF_LEADERS) for command in commands):
             self._lead_ms = min(self._lead_ms, stamp_ms - true_ms)
 
     def _check_outage(self, time_ms: int, running: list[Process]) -> None:
