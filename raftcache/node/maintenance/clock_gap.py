@@ -21,7 +21,7 @@ MARGIN_MS: Final = 3 * TOLERANCE_MS
 WAIT_MS: Final = 500
 """How long to wait for the members beyond a majority. One of them may have kept running."""
 DISAGREEMENT_MS: Final = 3_000
-DISAGREEMENT_WAIT_MS: Final = 5_000
+DISAGREEMENT_WAIT_MS: Final = 1_500
 """The same if the reports differ by more than ``DISAGREEMENT_MS``, so another report may decide."""
 
 
