@@ -137,7 +137,7 @@ class WatchClient(SimulatedClient):
         """Compare an answer with the log, and continue after it."""
         if not reply["ok"]:
             if reply["error"] == "compacted":
-                self._take_compacted(reply["oldest"])
+                self._take_compacted(reply["oldest"], floor_rev)
             self._next_rev = reply.get("next_rev", self._next_rev)
             return
         events = [
@@ -171,9 +171,10 @@ class WatchClient(SimulatedClient):
         is_next = (from_rev or 0) <= next_rev <= max(known, from_rev or 0)
         assert is_next, f"a watch goes on with {next_rev}, and the next revision is {known}"
 
-    def _take_compacted(self, oldest: int) -> None:
-        is_gone = self._next_rev is not None and self._next_rev < oldest
-        assert is_gone, f"revision {self._next_rev} is kept, the oldest is {oldest}"
+    def _take_compacted(self, oldest: int, floor_rev: int) -> None:
+        # A watch without a revision can fall behind the history too, while it waits.
+        from_rev = floor_rev + 1 if self._next_rev is None else self._next_rev
+        assert from_rev < oldest, f"revision {from_rev} is kept, the oldest is {oldest}"
         # As in `_take`, the node may know of an entry that no other node knows, and which has no
         # revision: a compaction.
         self._oldest = max(self._oldest, oldest)
