@@ -10,13 +10,15 @@ from typing import Final
 import msgspec
 
 from raftcache.checksum import crc32
+from raftcache.errors import RaftCacheError
 
 from .files import Files, join, replace_file
-from .identity import Identity
+from .identity import IDENTITY_NAME, Identity, decode_identity
 
 CLOCK_NAME: Final = "clock"
 _FILE_BYTES: Final = 512
 _CHECKSUM_BYTES: Final = 8
+_IDENTITY_BYTES_MAX: Final = 64 * 1024
 
 
 class ClockRecord(msgspec.Struct, frozen=True):
@@ -43,7 +45,7 @@ class ClockFile:
         self._files = files
         self._directory = directory
         self._path = join(directory, CLOCK_NAME)
-        self._owner = f"{identity.cluster_id} {identity.node_id} {identity.incarnation}".encode()
+        self._owner = _owner_of(identity)
 
     def read(self) -> ClockRecord | None:
         """Return the stored record; None: there is no valid record of this node."""
@@ -58,6 +60,8 @@ class ClockFile:
 
         A failure removes the file, because an outdated record could expire keys early.
         """
+        if not self._is_own_directory():
+            return False
         text = msgspec.json.encode(record).ljust(_FILE_BYTES - _CHECKSUM_BYTES)
         data = self._checksum(text) + text
         try:
@@ -72,6 +76,15 @@ class ClockFile:
             return False
         return True
 
+    def _is_own_directory(self) -> bool:
+        """Return False if the directory was deleted or replaced while the node was running."""
+        path = join(self._directory, IDENTITY_NAME)
+        try:
+            found = decode_identity(self._files.peek(path, _IDENTITY_BYTES_MAX, 0), path)
+        except RaftCacheError:
+            return False
+        return _owner_of(found) == self._owner
+
     def _overwrite(self, data: bytes) -> None:
         handle = self._files.open(self._path, write=True)
         try:
@@ -82,3 +95,7 @@ class ClockFile:
 
     def _checksum(self, text: bytes) -> bytes:
         return b"%08x" % crc32(self._owner + text)
+
+
+def _owner_of(identity: Identity) -> bytes:
+    return f"{identity.cluster_id} {identity.node_id} {identity.incarnation}".encode()

@@ -80,6 +80,7 @@ PLACES = [
             "raftcache/node/fault_file": 1,
             "raftcache/storage/backup": 2,
             "raftcache/storage/claim": 1,
+            "raftcache/storage/clock_file": 2,
             "raftcache/storage/directory": 1,
             "raftcache/storage/identity": 1,
             "raftcache/storage/recovery": 2,

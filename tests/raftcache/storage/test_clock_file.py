@@ -5,19 +5,24 @@ import errno
 import pytest
 from msgspec.structs import replace
 
-from raftcache.raft.configuration import Configuration
+from orchestrator.verification.simulation.world.host import member_at
+from raftcache.raft.configuration import bootstrap_configuration
 from raftcache.storage.clock_file import CLOCK_NAME, ClockFile, ClockRecord
 from raftcache.storage.files import OS_FILES, OsFiles
-from raftcache.storage.identity import Identity
+from raftcache.storage.identity import Identity, write_identity
 
 OWNER = Identity(
-    cluster_id="ab" * 16, node_id="n1", incarnation=1, configuration=Configuration(voters=("n1#1",))
+    cluster_id="ab" * 16,
+    node_id="n1",
+    incarnation=1,
+    configuration=bootstrap_configuration((member_at(1),)),
 )
 RECORD = ClockRecord("first boot", -5_000, 1_800_000_000_000, 250)
 
 
 @pytest.fixture
 def file(tmp_path):
+    write_identity(OS_FILES, str(tmp_path), OWNER)
     written = ClockFile(OS_FILES, str(tmp_path), OWNER)
     assert written.read() is None
     assert written.write(RECORD)
@@ -30,12 +35,15 @@ def test_a_shorter_record_replaces_a_longer_record(file):
     assert file.read() == ClockRecord("", 0, 0, 0)
 
 
-@pytest.mark.usefixtures("file")
 @pytest.mark.parametrize(
     "other", [{"cluster_id": "cd" * 16}, {"node_id": "n2"}, {"incarnation": 2}]
 )
-def test_the_file_of_another_node_is_ignored(tmp_path, other):
-    assert ClockFile(OS_FILES, str(tmp_path), replace(OWNER, **other)).read() is None
+def test_the_file_of_another_node_is_neither_read_nor_replaced(file, tmp_path, other):
+    stranger = ClockFile(OS_FILES, str(tmp_path), replace(OWNER, **other))
+
+    assert stranger.read() is None
+    assert not stranger.write(ClockRecord("", 0, 0, 0))
+    assert file.read() == RECORD
 
 
 def test_a_damaged_file_is_ignored_and_replaced(file, tmp_path):
