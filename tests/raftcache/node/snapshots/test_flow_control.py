@@ -104,7 +104,7 @@ def test_busy_backlog_beside_a_full_cache_does_not_make_writes_wait_for_a_snapsh
     for number in range(200):
         assert cluster.ask(leader, "set", key=b"redis/0/%d" % number, value=VALUE)["ok"]
     assert process.server.store.key_count < 150
-    assert cluster.ask(leader, "snapshot", admin=True, timeout_ms=60_000)["ok"]
+    assert cluster.ask(leader, "snapshot", admin=True, timeout_ms=60_000, within_ms=60_000)["ok"]
     assert change_backlog(Pop(20))["ok"]
     process.worker.paused = True
     taking = cluster.request(leader, "snapshot", admin=True, timeout_ms=60_000)
@@ -330,7 +330,7 @@ def test_sessions_are_opened_and_renewed_ahead_of_writes_that_wait_for_room(node
     backlog = send_backlog(cluster, leader)
 
     for _ in range(5):
-        cluster.run_ms(300)
+        cluster.run_ms(240)
         assert cluster.ask(leader, "session_keepalive", session=session, timeout_ms=60_000)["ok"]
 
     assert cluster.ask(leader, "session_open", ttl_ms=1_000)["ok"]

@@ -146,6 +146,7 @@ def test_failed_snapshot_write_does_not_affect_the_next_snapshot(call: str) -> N
 @pytest.mark.slow
 def test_snapshot_retries_back_off_on_a_full_disk() -> None:
     cluster, leader, _, behind = left_behind()
+    cluster.run_until(lambda: cluster.process(leader).server.snapshots.snapshots.taking is None)
     cluster.hosts[leader].disk.fail("create", errno.ENOSPC, path="snapshot-next", times=1_000)
     path = cluster.hosts[leader].damage_snapshot(Random(1))
     fill(cluster, leader, 15)
