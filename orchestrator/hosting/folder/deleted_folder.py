@@ -7,7 +7,7 @@ not continued in a copy at its path (``Run.deleted``). From then on, a stop repl
 from pathlib import Path
 
 from raftcache.common.system.working_folders import folder_of
-from raftcache.common.text.program import PROGRAM
+from raftcache.common.text.program import PROGRAM_NAME
 
 from ...display import shell_word
 from ..processes.runs import cluster_folder_of
@@ -32,7 +32,7 @@ def rescue_advice(pid: int) -> list[str]:
     if folder is None or folder.foreign or not folder.deleted or not cluster_folder_of(pid):
         return []
     state = folder.path.parent
-    command = f"{PROGRAM} --state {shell_word(str(state))}"
+    command = f"{PROGRAM_NAME} --state {shell_word(str(state))}"
     return [
         "the latest writes of that cluster may be only in its memory",
         f"with `authentication`, first put a copy of {state} back: it has your credential",
