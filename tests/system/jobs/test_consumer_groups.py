@@ -98,13 +98,14 @@ def test_an_entry_whose_reply_is_lost_with_its_gateway_stays_pending(
     assert worker.send(("XACK", "jobs", "group", entry[0])) == 1
 
 
-def test_an_outage_does_not_count_as_idle_time(nodes, connect, producer):
+def test_a_short_outage_does_not_count_as_idle_time(nodes, connect, producer):
     entry = add(producer)
     worker = connect(FIRST)
     began = time.monotonic()
     assert read(worker, "ada") == [entry]
 
-    nodes.kill()
+    for name in ("n1", "n2"):  # A stop of all nodes would count.
+        nodes[name].kill()
     killed = time.monotonic()
     wait_until(lambda: time.monotonic() > killed + OUTAGE_MS / 1_000, "the outage has lasted")
     nodes.start()
