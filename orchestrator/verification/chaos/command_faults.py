@@ -4,6 +4,7 @@ import secrets
 import shlex
 import time
 from collections.abc import Callable, Sequence
+from itertools import filterfalse
 from pathlib import Path
 from typing import Self
 
@@ -16,14 +17,14 @@ from .injection.disk_faults import DiskFaults
 from .injection.faults import HEAL_SECONDS_MAX, FaultInjector
 from .injection.record import Fault
 from .injection.schedule import drive
-from .injection.step_commands import StepCommands
+from .injection.step_commands import StepCommands, is_success
 from .reporting.analysis import Coverage, compare, coverage_of, describe_expectation, quote_output
-from .reporting.descriptions import describe, describe_end, describe_wait
+from .reporting.descriptions import describe, describe_end, describe_wait, is_end_news
 from .reporting.event_log import EventLog
 from .reporting.html_report import REPORT, faults_of_report, skipped_steps
 from .reporting.outages import record_starts
 from .reporting.results import make_folder, write_commands_log
-from .scenario import ADMIN_ACTIONS, FAULTS, Scenario, plan, random_for_targets
+from .scenario import ADMIN_ACTIONS, CAPTION_ONLY, FAULTS, Scenario, plan, random_for_targets
 
 
 class CommandFaults:
@@ -40,7 +41,7 @@ class CommandFaults:
         self._say = say
         self._seed = secrets.randbelow(1_000_000) if scenario.seed is None else scenario.seed
         self._log = EventLog()
-        self._commands = StepCommands()
+        self._commands = StepCommands(self._tell_of_output)
         self._began_ms = 0.0
         self._faults: list[Fault] = []
         self.expectations: list[Expectation] = []
@@ -76,6 +77,11 @@ class CommandFaults:
 
     def inject(self, goes_on: Callable[[], bool], is_cancelled: Callable[[], bool]) -> None:
         """Carry out the steps of the scenario while the command runs, and undo them."""
+
+        def go_on(_now_ms: float) -> bool:
+            self._commands.show_output()
+            return goes_on()
+
         self._began_ms = time.monotonic() * 1_000
         self._say(f"{self._scenario.name}, seed {self._seed}")
         faults = FaultInjector(
@@ -95,7 +101,7 @@ class CommandFaults:
                 plan(self._scenario, self._seed),
                 began_ms=self._began_ms,
                 end_ms=self._scenario.duration_ms,
-                go_on=lambda _now_ms: goes_on(),
+                go_on=go_on,
                 notify=self._say,
             )
             faults.undo_all()
@@ -111,7 +117,7 @@ class CommandFaults:
         self.coverage = coverage_of(plan(self._scenario, self._seed), self._faults, "the command")
         compared = compare(limits, elections=elections, skipped_steps=self.coverage.skipped)
         self.expectations = [*compared, *self._commands.expectations]
-        for expectation in self.expectations:
+        for expectation in filterfalse(is_success, self.expectations):
             self._say("\n".join([describe_expectation(expectation), *quote_output(expectation)]))
         if limits != limits.without_requests():
             self._say(
@@ -133,14 +139,20 @@ class CommandFaults:
 
     def _tell_of_fault(self, fault: Fault) -> None:
         if fault.undone_ms is not None:
-            self._tell(fault.undone_ms, describe_end(fault))
+            if is_end_news(fault):
+                self._tell(fault.undone_ms, describe_end(fault))
             return
-        if fault.caption and not fault.skipped:
-            self._tell(fault.at_ms, fault.caption)
         waited = describe_wait(fault)
-        self._tell(fault.at_ms, describe(fault) + (f"; it {waited}" if waited else ""))
+        step = describe(fault) + (f"; it {waited}" if waited else "")
+        if fault.caption and not fault.skipped:
+            step = fault.caption if fault.action == CAPTION_ONLY else f"{step}: {fault.caption}"
+        self._tell(fault.at_ms, step)
         for words in fault.damage.values():
             self._tell(fault.at_ms, words)
+
+    def _tell_of_output(self, lines: list[str]) -> None:
+        for line in lines:
+            self._tell_now(line)
 
     def _tell_now(self, words: str) -> None:
         self._tell(time.monotonic() * 1_000, words)

@@ -46,6 +46,7 @@ from ...units import format_size, parse_duration_ms, parse_size_bytes
 from .collection_commands import TYPES_IN_MIX
 from .scenario import (
     ACTIONS,
+    CAPTION_ONLY,
     DAMAGE_KINDS,
     DAMAGED_FILES,
     JOB_DATABASE,
@@ -222,11 +223,11 @@ class _Reading(SpecReader):
         walk = SpecReader()
         walk.mapping(item, "", _STEP)
         self.problems += [*walk.problems, *_step_problems(walk, item, self.duration_ms)]
-        actions = [word for word in ACTIONS if word in walk.values]
+        actions = _actions_of(item)
         if len(actions) != 1:
             return None
         action = actions[0]
-        selector = walk.values.pop(action)
+        selector = walk.values.pop(action, "")
         rule = _take_rule(walk.values)
         step = Step(
             line=item.mark.line,
@@ -235,7 +236,8 @@ class _Reading(SpecReader):
             rule=rule if action == "link" else None,
             **walk.values,
         )
-        self._selectors.append((walk.marks[action], step))
+        if selector:
+            self._selectors.append((walk.marks[action], step))
         return None if walk.problems else step
 
     def _check_selectors(self, names: list[str]) -> None:
@@ -251,6 +253,12 @@ class _Reading(SpecReader):
                 self.problem(mark, "damage: nodes have no files with `durability: memory`")
             elif problem := _selector_problem(step, names):
                 self.problem(mark, f"{step.action}: {problem}")
+
+
+def _actions_of(item: Mapping) -> list[str]:
+    """Return the actions that a step names. A caption counts only if there is no other."""
+    actions = [word for word in ACTIONS if word in item.items]
+    return [CAPTION_ONLY] if not actions and "say" in item.items else actions
 
 
 def _misplaced_settings(action: str, marks: dict[str, Mark]) -> Iterator[Problem]:
@@ -317,15 +325,15 @@ def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> Iterato
     """Yield the problems in the combination of a step's values."""
     values = walk.values
     marks = walk.marks
-    actions = [word for word in ACTIONS if word in item.items]
+    actions = _actions_of(item)
     if not actions and not walk.problems:
-        yield Problem(item.mark, f"this step has no action; add one of {', '.join(ACTIONS)}")
+        yield Problem(item.mark, f"this step has no action; add one of {', '.join(ACTIONS)}, say")
     if len(actions) > 1:
         mark = item.items[actions[1]][0]
         yield Problem(mark, f"{' and '.join(actions)} in one step; use one step for each action")
     if "at" not in item.items and "every" not in item.items and not walk.problems:
         yield Problem(item.mark, "this step has no time; add `at: 2s` or `every: 5s`")
-    if actions and actions[0] in values:
+    if actions and actions[0] in {*values, CAPTION_ONLY}:
         yield from _misplaced_settings(actions[0], marks)
         is_harmless = not any(values.get(field) for field in EFFECTS)
         if actions[0] == "link" and is_harmless and not walk.problems:

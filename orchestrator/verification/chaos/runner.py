@@ -51,7 +51,7 @@ from .reporting.html_report import write_chaos_report
 from .reporting.outages import find_windows, longest_gap_ms, record_starts
 from .reporting.printer import Printer
 from .reporting.results import Results
-from .scenario import Scenario, plan, random_for_targets
+from .scenario import CAPTION_ONLY, Scenario, plan, random_for_targets
 
 AFTER_HEAL_SECONDS = 1.0
 """How long the load continues after the cluster has recovered."""
@@ -102,7 +102,7 @@ class ScenarioRun(ABC):
         self.folder = folder
         self.observer = observer
         self._log = EventLog(observer.event, observer.election, observer.print_until)
-        self._commands = StepCommands()
+        self._commands = StepCommands(observer.output)
         self._history = io.BytesIO()
         self._blamed: list[Operation] = []
         """Operations that contradict each other."""
@@ -194,6 +194,7 @@ class ScenarioRun(ABC):
 
     def _go_on(self, load: Workload, now_ms: float) -> bool:
         load.check()
+        self._commands.show_output()
         self.observer.progress(load.recorder, now_ms / 1_000, self.scenario.duration_ms / 1_000)
         return True
 
@@ -249,6 +250,7 @@ class ScenarioRun(ABC):
         find = partial(
             find_windows, began_ms=began_ms, ended_ms=ended_ms, unrecorded_ms=unrecorded_ms
         )
+        actions = [fault for fault in faults if fault.action != CAPTION_ONLY]
         judgement = self._judgement(verified, states, faults, heal_failure)
         skipped = judgement.coverage.skipped
         compared = compare(self.scenario.expect, len(elections), gap_ms, failed, skipped)
@@ -263,7 +265,7 @@ class ScenarioRun(ABC):
             contradictions=len(verified.violations),
             writes=verified.summary.writes,
             longest_gap_ms=gap_ms,
-            windows=find(operations, faults, log.elections) if has_load else [],
+            windows=find(operations, actions, log.elections) if has_load else [],
             elections=elections,
             faults=faults,
             healed_s=healed_s,

@@ -29,6 +29,8 @@ REPAIRS = {"start": "down", "resume": "paused", "heal": "all"}
 ADMIN_ACTIONS = ("add", "remove", "transfer")
 """Changes of the members or of the leader. They are not undone."""
 ACTIONS = (*PROCESS_FAULTS, "restart", *LINK_FAULTS, *REPAIRS, *ADMIN_ACTIONS, "run")
+CAPTION_ONLY = "say"
+"""In the place of the action of a step that has only a caption."""
 MIX = {"get": 4, "set": 3, "cas": 1, "incr": 2, "delete": 0}
 MIXED = ("ttl", "sliding", "bind", "expire", "delete_range", "txn", "fence")
 """Further operations and fields of ``set``, named as in the protocol. They use other keys."""

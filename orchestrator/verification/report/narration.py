@@ -35,7 +35,8 @@ def after_fault(election: Election, faults: Iterable[Fault]) -> str:
     recent = [
         fault
         for fault in faults
-        if fault.action != "run" and 0 <= stood_ms - fault.from_ms < _AFTER_FAULT_MS_MAX
+        if fault.action not in {"run", "say"}
+        and 0 <= stood_ms - fault.from_ms < _AFTER_FAULT_MS_MAX
     ]
     causes = [fault for fault in recent if fault.ends_leadership or len(recent) == 1]
     if not causes:

@@ -30,7 +30,7 @@ from ....hosting.lifecycle.link_rules import change_rules, confirm_rules
 from ....hosting.lifecycle.process_faults import restore_processes
 from ....hosting.membership.commands import begin, try_resolve_interrupted
 from ....progress import polling
-from ..scenario import ADMIN_ACTIONS, FAULTS, ScheduledStep, Step, is_on_load
+from ..scenario import ADMIN_ACTIONS, CAPTION_ONLY, FAULTS, ScheduledStep, Step, is_on_load
 from .disk_faults import ONLY_TEMPORARY, DiskFaults
 from .link_steps import name_links
 from .process_pool import ProcessPool
@@ -127,7 +127,7 @@ class FaultInjector:
             if is_on_load(step.action, step.selector):
                 with self._lock:
                     choose_from_pool(fault, self._pools.get(step.selector), self.faults)
-            else:
+            elif step.action != CAPTION_ONLY:
                 view = None if wait is None else wait.view
                 link = choose_nodes(self.paths, fault, step, self._rng, view)
                 fault.skipped = fault.skipped or self._find_objection(fault)
@@ -142,6 +142,8 @@ class FaultInjector:
                 self._administer(fault)
             elif step.action == "run":
                 self._run(step.selector)
+                self._report(fault)
+            elif step.action == CAPTION_ONLY:
                 self._report(fault)
             else:
                 self._repair(fault)
@@ -315,7 +317,7 @@ class FaultInjector:
                 self._report(fault)
             if fault.action == "restart":
                 self._undo(entry)
-                self._follow()
+                self._follow(after=fault)
         self._wake.set()
 
     def _disturb_links(self, entry: _OpenFault, link: LinkFault) -> None:
@@ -355,7 +357,7 @@ class FaultInjector:
                 )
                 fault.at_ms, fault.processes = restored.at_ms, restored.states
             self._report(fault)
-            self._follow(not_before_ms=fault.at_ms)
+            self._follow(after=fault)
 
     def _administer(self, fault: Fault) -> None:
         """Change the members or the leader. The nodes are only known afterwards."""
@@ -402,8 +404,11 @@ class FaultInjector:
             at_ms, fault.processes = restored.at_ms, restored.states
         self._end(entry, at_ms)
 
-    def _follow(self, not_before_ms: float = 0.0) -> None:
-        """Record the faults that others have ended, also in part, or that took effect late."""
+    def _follow(self, after: Fault | None = None) -> None:
+        """Record the faults that others have ended, also in part, or that took effect late.
+
+        ``after`` is the step that has just ended faults, if any.
+        """
         listed = [entry for entry in self._open.values() if entry.is_injected]
         listed = [entry for entry in listed if not entry.is_on_load]
         if not listed:
@@ -411,7 +416,8 @@ class FaultInjector:
         file = FaultFile(self.paths)
         for entry in listed:
             follow = self._follow_processes if entry.link is None else self._follow_links
-            follow(entry, file.faults, max(file.changed_ms, not_before_ms))
+            entry.fault.is_ended_by_step = after is not None
+            follow(entry, file.faults, max(file.changed_ms, after.at_ms if after else 0.0))
             if entry.id not in file.faults:
                 continue
             if entry.link is not None and not entry.is_confirmed:

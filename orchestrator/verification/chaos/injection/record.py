@@ -27,7 +27,7 @@ class Wait(msgspec.Struct, frozen=True):
     reason: str
     """What the step waited for last."""
     view: ClusterView | None
-    """The cluster when it was ready; None: it never was."""
+    """The cluster when it was ready; None: it never was, or that may be out of date."""
 
 
 class RepairEvent(msgspec.Struct, frozen=True):
@@ -74,6 +74,8 @@ class Fault(msgspec.Struct, kw_only=True):
     ``n1 -> n2``."""
     ended_parts: list["Fault"] = []
     """A copy of the fault for each time that it ended for only some of its nodes or links."""
+    is_ended_by_step: bool = False
+    """Whether a later step, such as ``start``, has caused its last end."""
     healed: str = ""
     """The links for which the fault has ended last, in words; empty if it ended for all links at
     once."""

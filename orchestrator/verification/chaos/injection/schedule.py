@@ -4,7 +4,6 @@ While a step waits, the time of the scenario stands still: later steps and the e
 distance from it. Faults that are in force still end after their time.
 """
 
-import math
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -74,7 +73,7 @@ def drive(
                 continue
             due = waiting.popleft()
             left_ms = end_ms + ALL_WAITS_MS * readiness.patience - waited_ms
-            wait_ms = execute(
+            wait_ms = _execute(
                 faults, due, readiness, lambda: go_on(now_ms), notify, left_ms=left_ms
             )
             if wait_ms is None:
@@ -85,14 +84,14 @@ def drive(
             faults.skip(late, "the run ended before its turn")
 
 
-def execute(
+def _execute(
     faults: FaultInjector,
     due: ScheduledStep,
     readiness: Readiness,
     go_on: Callable[[], bool],
     notify: Callable[[str], None],
     *,
-    left_ms: float = math.inf,
+    left_ms: float,
 ) -> int | None:
     """Execute or skip a step; return how long it has waited, or None if the run has ended.
 
@@ -102,7 +101,7 @@ def execute(
         faults.fire(due)
         return 0
     limit_ms = min(WAIT_MS_MAX * readiness.patience, left_ms)
-    wait = _await_ready(faults, due, readiness, go_on, notify, limit_ms=limit_ms)
+    wait = await_ready(faults, due, readiness, go_on, notify, limit_ms=limit_ms)
     if wait is None:
         return None
     if wait.view is None and limit_ms == left_ms:
@@ -115,7 +114,7 @@ def execute(
     return wait.ms
 
 
-def _await_ready(
+def await_ready(
     faults: FaultInjector,
     due: ScheduledStep,
     readiness: Readiness,

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from ....errors import UsageError
 from ..injection.record import Fault
-from ..scenario import FAULTS, REVERSIBLE_FAULTS, ScheduledStep
+from ..scenario import CAPTION_ONLY, FAULTS, REVERSIBLE_FAULTS, ScheduledStep
 
 
 def stretch(
@@ -62,6 +62,8 @@ def describe_next(upcoming: ScheduledStep | Fault | None) -> str:
     if isinstance(upcoming, Fault):
         return f"undo {upcoming.action} {upcoming.words or ', '.join(upcoming.targets)}"
     step = upcoming.step
+    if step.action == CAPTION_ONLY:
+        return "continue"
     if step.action == "start" and step.selector == "down":
         return "start the nodes that are down"
     return "run a command" if step.action == "run" else f"{step.action} {step.selector}"

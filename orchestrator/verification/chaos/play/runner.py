@@ -3,12 +3,13 @@
 However a play ends, its faults are undone, its clients stopped and its keys deleted, in that order.
 """
 
+import math
 import os
 import secrets
 import threading
 import time
-from collections.abc import Callable, Container
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Container, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -39,8 +40,8 @@ from ...checker.linearizability import Verdict
 from ...checker.projection import by_key
 from ...checker.simplify import simplify
 from ..injection.faults import FOLLOW_SECONDS, FaultInjector
-from ..injection.record import Fault
-from ..injection.schedule import drive, execute
+from ..injection.record import Fault, Wait
+from ..injection.schedule import WAIT_MS_MAX, await_ready, drive
 from ..load.redis_operations import PREFIX as REDIS_PREFIX
 from ..load.workload import Workload
 from ..reporting import results as files
@@ -49,7 +50,7 @@ from ..reporting.outages import Window
 from ..reporting.printer import Printer
 from ..reporting.results import Results
 from ..runner import ScenarioRun
-from ..scenario import Scenario, ScheduledStep, plan, random_for_targets
+from ..scenario import CAPTION_ONLY, Scenario, ScheduledStep, plan, random_for_targets
 from .cleanup import KEY_PREFIX, delete_keys, publish, repair, undo_listed_faults
 from .interference import ChangeWatch
 from .own_faults import OWNER, PlayInjector, PlayReadiness
@@ -61,6 +62,8 @@ LEAD_SECONDS = 0.3
 """How long the load is recorded between Enter and the step."""
 LAST_CAPTION_SECONDS = 8.0
 """How long the caption of the last step stays before the verdict, unless Enter is pressed."""
+COMMAND_SECONDS = 5.0
+"""How long the next prompt waits for the command of a step, so that its output comes first."""
 SLOW_ELECTIONS = 2
 """In slow motion, each fault gets the time for this many elections: the vote may be split."""
 
@@ -210,7 +213,8 @@ class _Play(ScenarioRun):
         if fault.undone_ms is not None:
             self._publish(step=describe_end(fault), next_step=next_step)
         else:
-            step = "run a command" if fault.action == "run" else describe(fault)
+            step = {"run": "run a command", CAPTION_ONLY: "a caption"}.get(fault.action)
+            step = step or describe(fault)
             caption = "" if fault.skipped else fault.caption
             self._publish(number=fault.number, step=step, caption=caption, next_step=next_step)
         self.observer.fault(fault)
@@ -306,20 +310,28 @@ class _Play(ScenarioRun):
 class _SteppedPlay(_Play):
     """A play in which each step and each undoing waits for Enter, instead of its time."""
 
+    _is_typed_ahead = False
+    """Whether the Enter for the next step has been read already."""
+
     def _drive(self, faults: FaultInjector, load: Workload) -> None:
         def go_on() -> bool:
             load.check()
             faults.check()
+            self._commands.show_output()
             return self._require_same_run()
 
         with faults.undoing_in_time():  # No fault has a time, but commands may end faults.
             while upcoming := self._find_next():
-                self._await_enter(describe_next(upcoming), load, go_on)
+                with self._waiting(load, go_on) as keep_waiting:
+                    self._await_enter(upcoming, keep_waiting)
+                    wait = self._await_ready(faults, upcoming, keep_waiting)
+                time.sleep(LEAD_SECONDS)
                 if isinstance(upcoming, Fault):
                     faults.undo(upcoming)
-                else:
-                    due = replace(upcoming, step=replace(upcoming.step, for_ms=None))
-                    execute(faults, due, self._readiness, go_on, self.observer.say)
+                    continue
+                faults.fire(replace(upcoming, step=replace(upcoming.step, for_ms=None)), wait)
+                if upcoming.step.action == "run":
+                    self._commands.wait(go_on, COMMAND_SECONDS)
         if self._published.caption and self._faults and self._faults[-1].undone_ms is None:
             with suppress(UsageError):  # Nothing depends on further input.
                 read_enter(LAST_CAPTION_SECONDS)
@@ -329,15 +341,49 @@ class _SteppedPlay(_Play):
         is_blocked = bool(has_cuts or self.cluster.status().obstacle())
         return find_next(self._planned, self._faults, is_blocked=is_blocked)
 
-    def _await_enter(self, next_step: str, load: Workload, go_on: Callable[[], bool]) -> None:
-        self._publish(next_step=next_step, waits_for_enter=True)
-        self.observer.prompt(f"press Enter to {next_step}")
+    @contextmanager
+    def _waiting(self, load: Workload, go_on: Callable[[], bool]) -> Iterator[Callable[[], bool]]:
+        """Yield a ``go_on`` that pauses the recording if the block takes long."""
         pause_at = time.monotonic() + RECORDED_SECONDS + self._extra_ms / 1_000
+
+        def keep_waiting() -> bool:
+            if time.monotonic() >= pause_at and not load.recorder.is_paused:
+                pause.enter_context(self._log.sparse())
+                pause.callback(load.recorder.resume)
+                load.recorder.pause()
+            return go_on()
+
         with ExitStack() as pause:
-            while go_on() and not read_enter(FOLLOW_SECONDS):
-                if time.monotonic() >= pause_at and not load.recorder.is_paused:
-                    pause.enter_context(self._log.sparse())
-                    pause.callback(load.recorder.resume)
-                    load.recorder.pause()
+            yield keep_waiting
+
+    def _await_enter(self, upcoming: ScheduledStep | Fault, go_on: Callable[[], bool]) -> None:
+        """Announce a step. The page keeps the present caption, whose effect may just begin."""
+        next_step = describe_next(upcoming)
+        caption = "" if isinstance(upcoming, Fault) else upcoming.step.caption
+        shown = self._published.caption
+        if caption:
+            shown = f"{shown}\nNext: {caption}".lstrip()
+        self._publish(caption=shown, next_step=next_step, waits_for_enter=True)
+        self.observer.prompt(f"press Enter to {next_step}", caption)
+        while go_on() and not (self._is_typed_ahead or read_enter(FOLLOW_SECONDS)):
+            pass
+        self._is_typed_ahead = False
         self._publish(waits_for_enter=False)
-        time.sleep(LEAD_SECONDS)
+
+    def _await_ready(
+        self, faults: FaultInjector, upcoming: ScheduledStep | Fault, go_on: Callable[[], bool]
+    ) -> Wait | None:
+        """Wait for the cluster if a step asks for it, as long as a presenter can still help."""
+        if isinstance(upcoming, Fault) or not upcoming.step.when_ready:
+            return None
+        unattended_until = time.monotonic() + WAIT_MS_MAX * self._readiness.patience / 1_000
+
+        def is_attended() -> bool:
+            if time.monotonic() > unattended_until and not self._is_typed_ahead:
+                self._is_typed_ahead = read_enter(0)  # It raises if the input has ended.
+            return go_on()
+
+        wait = await_ready(
+            faults, upcoming, self._readiness, is_attended, self.observer.say, limit_ms=math.inf
+        )
+        return wait and replace(wait, view=None)  # The step follows a moment later.

@@ -5,13 +5,15 @@ from raftcache.common.text.names import join_names
 from ....admin.cluster import PAUSED, UP
 from ....display import shorten
 from ..injection.record import Fault
-from ..scenario import LINK_FAULTS
+from ..scenario import CAPTION_ONLY, LINK_FAULTS
 
 
 def describe(fault: Fault) -> str:
     """Return a fault in words: the action, the nodes, and which of them was the leader."""
     if fault.skipped:
-        return f"{fault.action} {fault.selector}: skipped, {fault.skipped}"
+        return f"{fault.action} {fault.selector}".rstrip() + f": skipped, {fault.skipped}"
+    if fault.action == CAPTION_ONLY:
+        return fault.action
     if fault.action == "run":
         return f"run {shorten(fault.selector)}"
     targets = ", ".join(fault.targets) or "no node"
@@ -32,12 +34,20 @@ def describe_course(fault: Fault) -> list[tuple[float, str]]:
     A fault that has simply ended for all its nodes and links at once has no such lines.
     """
     lines = [(fault.at_ms, words) for words in fault.damage.values()]
-    is_prolonged = fault.still_disturbed or set(fault.processes.values()) - {UP}
-    if fault.damage or fault.ended_parts or is_prolonged:
+    if fault.damage or fault.ended_parts or _is_prolonged(fault):
         ends = [*fault.ended_parts, fault]
         lines += [(end.undone_ms, describe_end(end)) for end in ends if end.undone_ms is not None]
     lines += [(event.at_ms, event.text) for event in fault.repairs]
     return sorted(lines, key=lambda line: line[0])
+
+
+def is_end_news(fault: Fault) -> bool:
+    """Return whether the end of a fault says more than the step that has ended it, if any."""
+    return not fault.is_ended_by_step or _is_prolonged(fault)
+
+
+def _is_prolonged(fault: Fault) -> bool:
+    return bool(fault.still_disturbed or set(fault.processes.values()) - {UP})
 
 
 def describe_wait(fault: Fault) -> str:

@@ -10,6 +10,7 @@ import textwrap
 import threading
 import time
 from collections.abc import Callable
+from itertools import filterfalse
 from operator import itemgetter
 from typing import Any
 
@@ -19,10 +20,11 @@ from raftcache.monitoring.narration.elections import Election
 from ....display import counted, from_here
 from ...report.narration import after_fault
 from ..injection.record import Fault, whole_ms_now
+from ..injection.step_commands import is_success
 from ..load.recording import HistoryRecorder
-from ..scenario import REVERSIBLE_FAULTS, Scenario, ScheduledStep
+from ..scenario import CAPTION_ONLY, REVERSIBLE_FAULTS, Scenario, ScheduledStep
 from .analysis import Judgement, describe_expectation, quote_output
-from .descriptions import describe, describe_end, describe_wait
+from .descriptions import describe, describe_end, describe_wait, is_end_news
 from .html_report import REPORT, faults_of_report
 from .results import COMMANDS_LOG, WIDTH, Results, summary_row, summary_rows
 
@@ -50,6 +52,8 @@ class Printer:
         self._has_load = True
         self._faults: list[Fault] = []
         """The faults since the last election."""
+        self._announced = ""
+        """The caption of the next step, if a prompt has shown it."""
         self._waiting: list[tuple[float, list[str]]] = []
         """Lines with their times, in order. Earlier events may still arrive."""
         self._complete_ms = float("inf")
@@ -83,24 +87,37 @@ class Printer:
     def fault(self, fault: Fault) -> None:
         """Print a fault, or its end."""
         if fault.undone_ms is not None:
-            self._line(fault.undone_ms, describe_end(fault))
+            if is_end_news(fault):
+                self._line(fault.undone_ms, describe_end(fault))
             return
         if fault.skipped:
             self._line(fault.at_ms, describe(fault))
             return
-        self._faults.append(fault)
         if waited := describe_wait(fault):
             self._line(fault.at_ms, f"the next step has {waited}")
-        if fault.caption:
-            self._line(fault.at_ms, fault.caption, "cyan")
-        is_plain = fault.action in {"add", "run"} or fault.selector in {
-            ",".join(fault.targets),
-            fault.words,
-        }
-        selector = "" if is_plain else f"  [{fault.selector}]"
-        self._line(fault.at_ms, describe(fault) + selector, "bold")
+        caption = "" if fault.caption == self._announced else fault.caption
+        if fault.action != CAPTION_ONLY:
+            self._faults.append(fault)
+            self._insert(fault.at_ms, self._step_parts(fault, caption))
+        elif caption:
+            self._line(fault.at_ms, caption, "cyan")
         for words in fault.damage.values():
             self._line(fault.at_ms, words)
+
+    def _step_parts(self, fault: Fault, caption: str) -> list[str]:
+        """Return a step with its caption, which continues below if it does not fit."""
+        step = describe(fault)
+        if not caption:
+            names = {",".join(fault.targets), fault.words}
+            is_plain = fault.action in {"add", "run"} or fault.selector in names
+            return self._wrap(step if is_plain else f"{step}  [{fault.selector}]", "bold")
+        head, tail = self._wrap(f"{step}:", "bold"), self._wrap(caption, "cyan")
+        fits = len(f"{step}: {caption}") <= WIDTH - _INDENT
+        return [" ".join(head + tail)] if fits else head + tail
+
+    def output(self, lines: list[str]) -> None:
+        """Print lines of the command of a step, without wrapping them."""
+        self._insert(whole_ms_now(), lines)
 
     def election(self, election: Election) -> None:
         """Print who was elected, and how long after a fault."""
@@ -117,12 +134,13 @@ class Printer:
         """Print a line with the time of now."""
         self._line(whole_ms_now(), text)
 
-    def prompt(self, text: str) -> None:
-        """Ask the user for something, also if no other lines are printed."""
+    def prompt(self, text: str, caption: str = "") -> None:
+        """Ask the user for something, after a caption, also if no other lines are printed."""
+        self._announced = caption
         if self._lines:
-            self._line(whole_ms_now(), text, "yellow")
+            self._insert(whole_ms_now(), self._wrap(caption, "cyan") + self._wrap(text, "yellow"))
         else:
-            sys.stderr.write(f"{text}\n")
+            sys.stderr.write(f"{caption}\n{text}\n".lstrip())
 
     def print_until(self, at_ms: float) -> None:
         """Print the lines up to this time. Later ones wait for the next call."""
@@ -156,7 +174,7 @@ class Printer:
             rows += summary_row("output", "", from_here(results.folder / COMMANDS_LOG))
         self._print(["", *rows, ""])
         self._print(self._verdict(results.judgement))
-        for expectation in results.expectations:
+        for expectation in filterfalse(is_success, results.expectations):
             lines = textwrap.wrap(describe_expectation(expectation), WIDTH - 2)
             self._print(
                 [f"  {self._paint(line, 'green' if expectation.met else 'red')}" for line in lines]
@@ -179,11 +197,16 @@ class Printer:
         return [f"  {self._paint(line, colour)}" for line in lines]
 
     def _line(self, at_ms: float, text: str, colour: str = "", remark: str = "") -> None:
-        parts = textwrap.wrap(text, WIDTH - _INDENT) or [""]
-        if colour:
-            parts = [self._paint(part, colour) for part in parts]
+        parts = self._wrap(text, colour) or [""]
         if remark:
             parts.append(self._paint(remark, "dim"))
+        self._insert(at_ms, parts)
+
+    def _wrap(self, text: str, colour: str) -> list[str]:
+        parts = textwrap.wrap(text, WIDTH - _INDENT)
+        return [self._paint(part, colour) for part in parts] if colour else parts
+
+    def _insert(self, at_ms: float, parts: list[str]) -> None:
         times = [self._time(at_ms), *[""] * (len(parts) - 1)]
         lines = [f"{at:>9}  {part}" for at, part in zip(times, parts, strict=True)]
         with self._lock:
@@ -226,7 +249,7 @@ def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
         elif step.action in REVERSIBLE_FAULTS:
             until = "   undone at the end"
         details = [step.file, step.how, "when ready" if step.when_ready else ""]
-        what = ", ".join([f"{step.action} {step.selector}", *filter(None, details)])
+        what = ", ".join([f"{step.action} {step.selector}".rstrip(), *filter(None, details)])
         lines.append(f"{planned_step.at_ms / 1_000:7.2f} s  {what}{until}")
         lines += [" " * _INDENT + line for line in textwrap.wrap(step.caption, WIDTH - _INDENT)]
     lines.append(

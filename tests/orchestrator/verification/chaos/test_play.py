@@ -21,6 +21,7 @@ from orchestrator.hosting.folder.fault_file import FaultFile
 from orchestrator.hosting.supervision import supervisor
 from orchestrator.verification.chaos import runner
 from orchestrator.verification.chaos.collection_commands import TYPES_IN_MIX
+from orchestrator.verification.chaos.injection import schedule
 from orchestrator.verification.chaos.play import own_faults
 from orchestrator.verification.chaos.play import runner as play_runner
 from orchestrator.verification.chaos.reporting import analysis
@@ -140,7 +141,7 @@ def test_each_step_and_undoing_waits_and_captions_stay_text(site, before_enter):
 
     assert code == 0, (out, err)
     assert [(play.next_step, play.caption, has_fault) for play, has_fault in seen] == [
-        ("pause n1", "", False),
+        ("pause n1", f"Next: {caption}", False),
         ("undo pause n1", caption, True),
         ("isolate n2", caption, False),
         ("undo isolate n2", "", True),
@@ -153,6 +154,39 @@ def test_each_step_and_undoing_waits_and_captions_stay_text(site, before_enter):
     (report,) = site.shell.folder.glob("runs/*-talk/report.html")
     assert caption not in report.read_text()
     assert embedded(report.read_text())["faults"][0]["caption"] == caption
+
+
+def test_a_story_shows_each_caption_before_enter_and_each_event_once(site, before_enter):
+    steps = ["say: Hello", "run: echo $((6 * 7)), say: Read", "kill: n1", "start: n1"]
+    steps += ["kill: n2", "restart: n2"]
+    scenario = "steps:\n" + "".join(f"  - {{at: 0s, {step}}}\n" for step in steps)
+    captions = []
+    before_enter(lambda: captions.append(site.published().caption))
+
+    code, out, err = site.shell(*site.arguments(scenario), "--step", "--no-load")
+
+    assert code == 0, (out, err)
+    assert captions[:3] == ["Next: Hello", "Hello\nNext: Read", "Read"]
+    told = ["Hello", "Enter to continue", "Read", "Enter to run a command", "| 42"]
+    assert sorted(told, key=out.index) == told
+    assert [out.count(text) for text in [*told, "started again"]] == [1] * 6
+    assert "exit code" not in out
+
+
+@pytest.mark.parametrize(("typed", "code"), [("\n", 0), ("", 64)])
+def test_a_step_waits_for_the_cluster_while_there_is_a_presenter(
+    site, monkeypatch, tmp_path, typed, code
+):
+    monkeypatch.setattr(play_runner, "WAIT_MS_MAX", 0)
+    monkeypatch.setattr(schedule, "WAIT_MS_MAX", 0)
+    missing = iter(["a leader"] * 3)
+    monkeypatch.setattr(own_faults.PlayReadiness, "find_missing", lambda *_: next(missing, ""))
+    (tmp_path / "input").write_text(f"\n{typed}")
+    with (tmp_path / "input").open() as file:
+        monkeypatch.setattr(sys, "stdin", file)
+        site.play("steps: [{at: 0s, isolate: n1, when: ready}]", "--step", "--no-load", code=code)
+
+    assert site.published().number == len(typed)
 
 
 def test_a_long_wait_keeps_writing_without_recording(site, before_enter, monkeypatch):

@@ -1,0 +1,81 @@
+"""Captions and the output of commands, as a file has them and as a run prints them."""
+
+import pytest
+
+from orchestrator.errors import BadConfiguration
+from orchestrator.hosting.processes.output import KEPT_BYTES
+from orchestrator.verification.chaos.injection.record import Fault
+from orchestrator.verification.chaos.injection.step_commands import StepCommands, is_success
+from orchestrator.verification.chaos.parser import parse_scenario
+from orchestrator.verification.chaos.reporting.printer import Printer
+from raftcache.version import __version__
+from tests.support.waiting import wait_until
+
+
+def refusal(text):
+    with pytest.raises(BadConfiguration) as refused:
+        parse_scenario(text.encode())
+    return refused.value.message
+
+
+def test_a_caption_alone_is_a_step():
+    [step] = parse_scenario(b"steps: [{at: 1s, say: Hello}]").steps
+
+    assert (step.action, step.caption) == ("say", "Hello")
+    assert "can't be undone" in refusal("steps: [{at: 1s, say: Hello, for: 1s}]")
+    assert "only allowed with `link`" in refusal("steps: [{at: 1s, say: Hello, drop: 1}]")
+
+
+@pytest.mark.parametrize(
+    ("action", "caption", "lines"),
+    [
+        ("say", "Look.", ["  1.000 s  Look."]),
+        ("kill", "Look.", ["  1.000 s  kill n1: Look."]),
+        ("kill", "x" * 68, ["  1.000 s  kill n1:", " " * 11 + "x" * 68]),
+    ],
+)
+def test_a_step_and_its_caption_have_one_time(capsys, action, caption, lines):
+    printer = Printer(lambda text, _colour: text)
+    printer.load_started(0)
+    step = {"action": action, "selector": "one", "targets": ["n1"], "caption": caption}
+
+    printer.fault(Fault(number=1, line=1, planned_ms=0, at_ms=1_000, **step))
+
+    assert capsys.readouterr().out.splitlines()[1:] == lines
+
+
+def output_of(command):
+    shown = []
+    commands = StepCommands(shown.extend)
+    commands.start(command, {})
+    commands.wait()
+    commands.close()
+    assert all(map(is_success, commands.expectations))
+    return shown
+
+
+def test_output_stays_text():
+    assert output_of(r"printf '\033[2Ja  b\n\033]0;title\007'") == ["| a  b", "| ?]0;title?"]
+
+
+def test_the_shown_output_is_bounded():
+    *lines, last = output_of(f"yes {'x' * 1_023} | head -c {2 * KEPT_BYTES}")
+
+    assert (len(lines), last) == (KEPT_BYTES / 1_024, "further output of this command is not shown")
+
+
+def test_complete_lines_are_shown_while_the_command_runs():
+    shown = []
+    commands = StepCommands(shown.extend)
+    commands.start(r"printf 'first\nsec'; sleep 1000", {})
+    try:
+        wait_until(lambda: commands.show_output() or shown)
+    finally:
+        commands.close()
+
+    assert shown == ["| first"]
+
+
+@pytest.mark.processes
+def test_a_command_finds_raftcache_in_a_clone():
+    assert __version__ in output_of("env raftcache --version")[0]
