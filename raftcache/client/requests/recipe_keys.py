@@ -1,4 +1,4 @@
-"""Recognises the keys of recipes and gateways, whose values are not for the codec of a client."""
+"""Recognises the keys of recipes, gateways and plays, whose values are not for a client's codec."""
 
 import re
 from typing import Any, Final
@@ -9,7 +9,7 @@ from raftcache.common.formats.redis_databases import (
     RECEIPTS_PREFIX,
     RESERVES_PREFIX,
 )
-from raftcache.operations import HELD_PREFIX, PINNED_SUFFIX
+from raftcache.operations import HELD_PREFIX, PINNED_SUFFIX, REDIS_PREFIXES
 
 from .value_codecs import Codec
 
@@ -23,6 +23,9 @@ _PATTERN: Final = re.compile(
 """The pattern may follow the prefix of any namespace."""
 _REDIS_STATE: Final = (CHANNELS_PREFIX, HELD_PREFIX, RECEIPTS_PREFIX, RESERVES_PREFIX)
 """The prefixes of what the Redis interface stores outside its databases."""
+PLAY_PREFIX: Final = b"chaos-play/"
+"""The prefix of the load of `chaos play`. A Redis load has it within database 0."""
+_RESERVED: Final = (*_REDIS_STATE, PLAY_PREFIX, REDIS_PREFIXES[0] + PLAY_PREFIX)
 JOB_COUNTER: Final = COUNTER
 
 
@@ -32,7 +35,7 @@ def queue_of(key: bytes) -> bytes:
 
 
 def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: bytes = b"") -> bool:
-    """Return whether a value belongs to a recipe or a gateway, and the codec cannot decode it.
+    """Return whether a value belongs to a recipe, a gateway or a play, and can't be decoded.
 
     A reader whose ``prefix`` names the kind of recipe, such as ``lock/``, wants those values.
     """
@@ -46,7 +49,7 @@ def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: byte
 
 
 def _is_internal(key: bytes, prefix: bytes) -> bool:
-    if key.startswith(_REDIS_STATE):
-        return not prefix.startswith(_REDIS_STATE)
+    if key.startswith(_RESERVED):
+        return not prefix.startswith(_RESERVED)
     match = _PATTERN.search(key)
     return match is not None and key.index(b"/", match.start()) >= len(prefix)

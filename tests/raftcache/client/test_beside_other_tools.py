@@ -63,9 +63,11 @@ def test_a_cancel_scope_around_the_client_releases_locks_and_jobs(store):
         redis_databases.RECEIPTS_PREFIX + b"a",
         redis_databases.RESERVES_PREFIX + b"a",
         HELD_PREFIX + b"a",
+        b"chaos-play/0a/register/1",
+        b"redis/0/chaos-play/0a/register/1",
     ],
 )
-def test_readers_skip_the_state_of_the_redis_interface(store, key):
+def test_readers_skip_the_keys_of_the_redis_interface_and_of_plays(store, key):
     with serving(store) as nodes, Client(nodes[0].endpoint, codec="json", timeout=BOUND_S) as cache:
         watch = cache.watch(prefix="")
         store.set(key, b"KEA")
@@ -76,3 +78,13 @@ def test_readers_skip_the_state_of_the_redis_interface(store, key):
         store.set(b"redis/0/a", b"KEA")
         with pytest.raises(Undecodable):
             list(cache.items())
+
+
+def test_a_watch_skips_a_key_of_a_play_whose_previous_value_is_undecodable(store):
+    with serving(store) as nodes, Client(nodes[0].endpoint, codec="json", timeout=BOUND_S) as cache:
+        watch = cache.watch(prefix="", prev=True)
+        store.set(b"chaos-play/0a/edited/1", b"05")
+        store.set(b"chaos-play/0a/edited/1", b"5")
+        cache.set("own", 1)
+
+        assert next(watch).key == b"own"
