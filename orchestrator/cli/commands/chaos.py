@@ -108,7 +108,12 @@ def _play(call: CommandCall, file: Path, scenario: Scenario, seed: int) -> int:
         if not options.dry_run and repair(paths, console.note):
             console.note("the faults and keys that an earlier play had left are removed")
         scenario, warnings = admit(
-            paths, scenario, seed, options.scenario, has_load=not options.no_load
+            paths,
+            scenario,
+            seed,
+            options.scenario,
+            has_load=not options.no_load,
+            is_stepped=options.step,
         )
         for warning in warnings:
             console.note(f"warning: {warning}")

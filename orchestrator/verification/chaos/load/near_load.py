@@ -19,6 +19,7 @@ from raftcache.client import Client, NearCache, RequestError, Watch
 
 from ...checker.near_cache import Change, NearCacheCall, check_near_caches
 from ..scenario import Load
+from .recording import UNRECORDED_PREFIX
 
 PREFIX: Final = "near/"
 KEYS: Final = 8
@@ -135,25 +136,29 @@ class NearLoad:
         calls = self._calls.setdefault(name, [])
         timeout = self._load.timeout_ms / 1_000
         with Client(self._endpoints, timeout=timeout, codec="str", key=self._key_file) as client:
-            near = NearCache(client, self._prefix, max_age=self._max_age_s, max_entries=entries)
+            near, unrecorded = (
+                NearCache(client, prefix, max_age=self._max_age_s, max_entries=entries)
+                for prefix in (self._prefix, self._load.prefix + UNRECORDED_PREFIX + PREFIX)
+            )
             values = (f"{name}-{number}" for number in itertools.count())
             while not self._stop.wait(PAUSE_S):
-                if self._is_paused():
-                    continue
                 with suppress(RequestError):
-                    calls.append(call(near, chance, next(values)))
+                    if self._is_paused():
+                        call(unrecorded, chance, next(values))
+                    else:
+                        calls.append(call(near, chance, next(values)))
             return near.stats().hits
 
     def _read_lasting(
         self, near: NearCache[str], chance: random.Random, _value: str
     ) -> NearCacheCall:
-        key = f"{self._prefix}{chance.randrange(LASTING_KEYS)}"
+        key = f"{near.prefix.decode()}{chance.randrange(LASTING_KEYS)}"
         began_s = self._now_s()
         return NearCacheCall("get", key, near.get(key), began_s, self._now_s())
 
     def _call(self, near: NearCache[str], chance: random.Random, value: str) -> NearCacheCall:
         number = chance.randrange(KEYS)
-        key = f"{self._prefix}{number}"
+        key = f"{near.prefix.decode()}{number}"
         is_lasting = number < LASTING_KEYS
         began_s = self._now_s()
         if chance.random() >= WRITE_SHARE:

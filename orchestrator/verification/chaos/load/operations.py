@@ -33,7 +33,7 @@ from ...checker.model import bytes_of
 from ...generator import Fields, RequestGenerator, arguments_of
 from ..scenario import EDITS, MIXED, Load
 from .edits import draw_edit, send_edit
-from .recording import UNRECORDED_KEY, HistoryRecorder, result_of, written_result
+from .recording import HistoryRecorder, result_of, written_result
 
 LOCKS = 2
 TTLS_MS = (300, 1_000, 3_000)
@@ -100,10 +100,6 @@ class RandomOperations:
                 "create_rev": result.create_rev or 0,
             }
         self._generator.learn(op, request, reply)
-
-    def write_unrecorded(self) -> None:
-        """Write a key that is not in the history."""
-        self._client.set(self._load.prefix + UNRECORDED_KEY, b"")
 
     def finish(self) -> None:
         """Record that the client is about to close its session, if it has one."""
@@ -173,8 +169,14 @@ def draw_kind(chance: random.Random, load: Load) -> tuple[str, str]:
 
 def draw_key(chance: random.Random, load: Load, write: str) -> str:
     """Draw a key for a kind of write."""
-    group = "mixed" if write in MIXED else "counter" if write == "incr" else "register"
-    return f"{load.prefix}{'edited' if write in EDITS else group}/{chance.randrange(load.keys)}"
+    return f"{load.prefix}{key_group(write)}/{chance.randrange(load.keys)}"
+
+
+def key_group(write: str) -> str:
+    """Return the name of the keys that a kind of write uses."""
+    if write in EDITS:
+        return "edited"
+    return "mixed" if write in MIXED else "counter" if write == "incr" else "register"
 
 
 def unique_values(client: str, chance: random.Random, load: Load) -> Iterator[str]:

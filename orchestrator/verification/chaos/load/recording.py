@@ -17,7 +17,8 @@ from ...checker.history import UNCHANGING, Arguments, Header, HistoryWriter, Ope
 
 Text: TypeAlias = str | bytes
 T = TypeVar("T")
-UNRECORDED_KEY = "unrecorded"
+UNRECORDED_PREFIX = "unrecorded/"
+"""Follows the prefix of a load while the recording is paused, to leave the recorded keys alone."""
 __tracebackhide__ = True
 """For pytest: a test that fails shows its own lines, not those of this file."""
 
@@ -60,7 +61,9 @@ class HistoryRecorder:
         self.in_progress: dict[int, str] = {}
         """Operations that have begun and not ended, by number."""
         self.is_paused = False
-        """Whether the clients write only to :data:`UNRECORDED_KEY`, so that no memory is used."""
+        """Whether the clients use a :class:`DiscardingRecorder` instead, to bound the memory."""
+        self.pauses_ms: list[tuple[float, float]] = []
+        """The start and the end of each finished pause."""
         self.unrecorded_ms: list[tuple[float, float]] = []
         """The periods of the pauses in which writes were acknowledged."""
         self._paused_ms = 0.0
@@ -90,6 +93,7 @@ class HistoryRecorder:
 
     def resume(self) -> None:
         """End a pause."""
+        self.pauses_ms.append((self._paused_ms, time.monotonic() * 1_000))
         self.is_paused = False
 
     def note_unrecorded_write(self) -> None:
@@ -175,6 +179,19 @@ class HistoryRecorder:
                 self.unknown += operation.outcome == "unknown"
             if self._writer is not None:
                 self._writer.write(operation)
+
+
+class DiscardingRecorder(HistoryRecorder):
+    """Keeps no operation, and only tells a paused recorder when a write was acknowledged."""
+
+    def __init__(self, paused: HistoryRecorder) -> None:
+        super().__init__()
+        self._paused = paused
+
+    def _add(self, number: int, operation: Operation) -> None:
+        del self.in_progress[number]
+        if operation.outcome == "ok" and operation.op not in UNCHANGING:
+            self._paused.note_unrecorded_write()
 
 
 class RecordingClient:

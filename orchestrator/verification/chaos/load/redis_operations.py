@@ -17,7 +17,7 @@ from ...checker.history import Arguments, Part, Result, text
 from ..collection_commands import TYPES_IN_MIX, WHOLE_READS, draw_command
 from ..scenario import Load
 from .operations import TTLS_MS, draw_key, draw_kind, unique_values
-from .recording import UNRECORDED_KEY, HistoryRecorder
+from .recording import HistoryRecorder
 from .redis_connection import RedisConnection
 
 PREFIX: Final = "redis/0/"
@@ -64,10 +64,6 @@ class RedisOperations:
                 self._on_collection(key, WHOLE_READS[type_name] if kind == "get" else command)
             else:
                 getattr(self, f"_{kind}")(draw_key(self._chance, self._load, write))
-
-    def write_unrecorded(self) -> None:
-        """Write a key that is not in the history."""
-        self._send(("SET", self._load.prefix + UNRECORDED_KEY, ""))
 
     def read_collections(self) -> None:
         """Read each collection of the load completely."""

@@ -4,6 +4,8 @@ import math
 
 from msgspec.structs import replace
 
+from raftcache.common.formats.redis_databases import job_databases_of
+from raftcache.common.text.names import join_names
 from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 from raftcache.status import Status
 
@@ -14,16 +16,17 @@ from ....hosting.access import require_running
 from ....hosting.config.table import TREE, settings_as_text
 from ....hosting.config.validation import SpecReader, parse_file
 from ....hosting.folder.paths import Paths
-from ....hosting.folder.state import MEMORY, ClusterState, load_existing
+from ....hosting.folder.state import MEMORY, load_existing
 from ....hosting.lifecycle.link_rules import read_rules
 from ....hosting.selection import observe_for_selectors
 from ....units import format_size
+from ..load.memory import estimate_bytes
 from ..scenario import LINK_FAULTS, Load, Scenario, ScheduledStep, is_on_load, plan
 from .own_faults import ENDING_ACTIONS
 
 CACHE_SHARE_MAX = 0.05
 """How much of a full cache the load may take. That much of the user's data may be evicted."""
-_BYTES_PER_KEY = 250
+_NO_LOAD_ADVICE = "--no-load leaves the load out"
 _TEMPORARY_ACTIONS = {
     "damage": "damages files",
     "add": "changes the members",
@@ -44,9 +47,9 @@ def why_temporary(scenario: Scenario) -> str:
 
 
 def admit(
-    paths: Paths, scenario: Scenario, seed: int, argument: str, *, has_load: bool
+    paths: Paths, scenario: Scenario, seed: int, argument: str, *, has_load: bool, is_stepped: bool
 ) -> tuple[Scenario, list[str]]:
-    """Return the scenario as it is played, and warnings about its settings that do not apply.
+    """Return the scenario as it is played, and warnings about its settings, limits and load.
 
     ``argument`` is how the user has named the scenario.
 
@@ -63,11 +66,9 @@ def admit(
     status = view.node(view.leader).reported
     warnings = _other_settings(scenario, status)
     if not has_load:
-        if scenario.expect != (expect := scenario.expect.without_requests()):
-            warnings.append(
-                "max_unavailable and max_failed_requests are not checked without a load"
-            )
-        scenario = replace(scenario, load=Load(clients=0, rate=None), expect=expect)
+        scenario = replace(scenario, load=Load(clients=0, rate=None))
+    scenario, unchecked = drop_limits(scenario, is_stepped=is_stepped, is_slow=state.slow > 1)
+    warnings += unchecked
     reason = why_temporary(scenario)
     if not reason and scenario.nodes != len(state.nodes):
         reason = (
@@ -79,7 +80,10 @@ def admit(
             plan(scenario, seed), [node.name for node in state.nodes], spare
         )
     if not reason and has_load:
-        reason = _why_load_does_not_fit(scenario.load, state, status)
+        needed = estimate_bytes(scenario, is_stepped=is_stepped)
+        if reason := why_load_does_not_fit(scenario.load, needed, state.redis_url, status):
+            reason += f" ({_NO_LOAD_ADVICE})"
+        warnings += warn_of_evictions(needed, status)
     if reason:
         raise UsageError(
             f"'{scenario.name}' can't be played: {reason}; nothing was changed",
@@ -88,6 +92,29 @@ def admit(
     if any(step.action in {*LINK_FAULTS, "heal"} for step in scenario.steps):
         read_rules(paths)
     return scenario, warnings
+
+
+def drop_limits(
+    scenario: Scenario, *, is_stepped: bool, is_slow: bool
+) -> tuple[Scenario, list[str]]:
+    """Return the scenario without the limits that a play can't judge, and a warning about them."""
+    stated = scenario.expect
+    if is_stepped or is_slow:
+        kept = replace(stated.without_requests(), max_elections=None)
+        mode = "with --step" if is_stepped else "in slow motion"
+        why = f"{mode}, because faults last longer than planned"
+    else:
+        kept = stated if scenario.load.clients else stated.without_requests()
+        why = "without a load"
+    names = [
+        name.removesuffix("_ms")
+        for name in stated.__struct_fields__
+        if getattr(stated, name) != getattr(kept, name)
+    ]
+    if not names:
+        return scenario, []
+    subject = f"{join_names(names)} {'are' if names[1:] else 'is'}"
+    return replace(scenario, expect=kept), [f"{subject} not checked {why}"]
 
 
 def why_memory_is_lost(planned: list[ScheduledStep], names: list[str], spare: int) -> str:
@@ -116,17 +143,44 @@ def why_memory_is_lost(planned: list[ScheduledStep], names: list[str], spare: in
     return ""
 
 
-def _why_load_does_not_fit(load: Load, state: ClusterState, status: Status) -> str:
-    if load.protocol == "redis" and not state.redis_url.startswith("redis://"):
-        return "its load needs a Redis gateway without TLS (--no-load leaves the load out)"
+def why_load_does_not_fit(load: Load, needed: int, redis_url: str, status: Status) -> str:
+    """Return why a cluster can't take a load whose keys need this many bytes; nothing if it can."""
+    if load.protocol == "redis" and not redis_url.startswith("redis://"):
+        return "its load needs a Redis gateway without TLS"
     if load.value_bytes_max > status.settings.get("value_bytes", math.inf):
         return "the values of its load exceed limits.value"
-    kinds_of_keys = 4 if load.mixed else 2
-    needed = kinds_of_keys * load.keys * (load.value_bytes_max + _BYTES_PER_KEY)
-    limit = status.sizes.bytes_max or math.inf
-    if needed > max(limit - (status.sizes.bytes or 0), limit * CACHE_SHARE_MAX):
-        return f"its load needs up to {format_size(needed)}, for which the cache has no room"
+    sizes = status.sizes
+    need = f"its load needs up to {format_size(needed)}"
+    if needed > max(_free_bytes(status), _share_bytes(status)):
+        return f"{need}, for which the cache has no room"
+    room = _free_bytes(status) + (sizes.evictable_bytes or 0)
+    if load.protocol == "redis" and 0 in job_databases_of(status.settings.get("never_evict", ())):
+        room = min(room, (sizes.job_bytes_max or math.inf) - (sizes.job_bytes or 0))
+    if _with_headroom(needed, status) > room:
+        left = format_size(round(max(0, room)))
+        return f"{need}, but only {left} are free or can be evicted, so your writes could fail"
     return ""
+
+
+def warn_of_evictions(needed: int, status: Status) -> list[str]:
+    """Return a warning if a load whose keys need this many bytes displaces other keys."""
+    if _with_headroom(needed, status) <= _free_bytes(status):
+        return []
+    evicted = f"up to {format_size(needed)} of your keys"
+    return [f"the cache is almost full, so the load will evict {evicted} ({_NO_LOAD_ADVICE})"]
+
+
+def _free_bytes(status: Status) -> float:
+    return (status.sizes.bytes_max or math.inf) - (status.sizes.bytes or 0)
+
+
+def _share_bytes(status: Status) -> float:
+    return (status.sizes.bytes_max or math.inf) * CACHE_SHARE_MAX
+
+
+def _with_headroom(needed: int, status: Status) -> float:
+    """Add room for what other clients write during the play."""
+    return needed + min(needed, _share_bytes(status))
 
 
 def _other_settings(scenario: Scenario, status: Status) -> list[str]:

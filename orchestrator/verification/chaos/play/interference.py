@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from raftcache.client import Client, RequestError
 
 from ...checker.history import Operation, Text, executed, text
+from ..load.recording import UNRECORDED_PREFIX
 
 END_SECONDS_MAX = 10.0
 _POLL_SECONDS = 0.5
@@ -62,7 +63,9 @@ class ChangeWatch:
         return {key for key, _ in self._changes - explained}
 
     def _count(self) -> None:
+        unrecorded = (self._prefix + UNRECORDED_PREFIX).encode()
         while (self._watch.next_rev or 0) <= self._until_rev:
-            if event := self._watch.next(_POLL_SECONDS):
+            event = self._watch.next(_POLL_SECONDS)
+            if event and not event.key.startswith(unrecorded):
                 value = None if event.value is None else text(event.value)
                 self._changes[text(event.key), hash(value)] += 1

@@ -22,7 +22,7 @@ from orchestrator.hosting.supervision import supervisor
 from orchestrator.verification.chaos import runner
 from orchestrator.verification.chaos.collection_commands import TYPES_IN_MIX
 from orchestrator.verification.chaos.injection import schedule
-from orchestrator.verification.chaos.play import own_faults
+from orchestrator.verification.chaos.play import admission, own_faults
 from orchestrator.verification.chaos.play import runner as play_runner
 from orchestrator.verification.chaos.reporting import analysis
 from orchestrator.verification.chaos.scenario import NATIVE_ONLY, OPERATIONS
@@ -189,17 +189,18 @@ def test_a_step_waits_for_the_cluster_while_there_is_a_presenter(
     assert site.published().number == len(typed)
 
 
-def test_a_long_wait_keeps_writing_without_recording(site, before_enter, monkeypatch):
+def test_a_long_wait_is_not_recorded_and_misses_no_limit(site, before_enter, monkeypatch):
     monkeypatch.setattr(play_runner, "RECORDED_SECONDS", 0)
+    before_enter(lambda: site.client.count(site.published().prefix + "unrecorded/") == 4)
+    heal = play_runner._Play._heal  # Before it, wait for the recorded writes that a verdict needs.
+    monkeypatch.setattr(
+        play_runner._Play, "_heal", lambda *args: site.await_writes(50) or heal(*args)
+    )
 
-    def has_waited():
-        record = site.client.get_record(site.published().prefix + "unrecorded")
-        site.await_writes(20)
-        return record is not None and record.key_version > 100
+    result = site.play(f"expect: {{max_unavailable: 1ms}}\n{HARMLESS}", "--step")
 
-    before_enter(has_waited)
-    folder = Path(site.play(HARMLESS, "--step")["folder"])
-
+    folder = Path(result["folder"])
+    assert len(result["expectations"]) == 1
     assert "not recorded" in (folder / "summary.md").read_text()
     assert "unrecorded" not in (folder / "history.jsonl").read_text()
 
@@ -317,7 +318,7 @@ def test_a_node_may_take_long_to_recover_while_it_advances(site, monkeypatch, ad
     assert f"{follower.name} has applied" in notes[0]
 
 
-def test_a_cache_that_refuses_most_writes_is_undecided_and_named(tmp_path, before_enter):
+def test_a_full_cache_is_named_before_and_after_the_play(tmp_path, before_enter, monkeypatch):
     settings = "nodes: 1\ncache: {max_bytes: 4MiB, eviction: volatile-lru}\n"
     with running(tmp_path, SMALL_LOG + settings) as site:
         for size in (100_000, 3_000, 1):
@@ -325,9 +326,14 @@ def test_a_cache_that_refuses_most_writes_is_undecided_and_named(tmp_path, befor
                 for number in itertools.count():
                     site.client.set(f"{size}/{number}", bytes(size))
         before_enter(lambda: None)
-        load = "load: {keys: 2, mix: {set: 1}}"
+        scenario = "load: {keys: 2, mix: {set: 1}}\nsteps: [{at: 0s, run: sleep 0.3}]"
+        code, _, err = site.shell(*site.arguments(scenario))
+        assert (code, "your writes could fail (--no-load" in err) == (64, True)
 
-        result = site.play(f"{load}\nsteps: [{{at: 0s, run: sleep 0.3}}]", "--step", code=2)
+        # The cache may also become full during a play.
+        monkeypatch.setattr(admission, "why_load_does_not_fit", lambda *_: "")
+        assert "will evict" in site.shell(*site.arguments(scenario), "--dry-run")[2]
+        result = site.play(scenario, "--step", code=2)
 
         assert "the cache was full" in result["sentence"]
         assert "the cache was full" in result["unavailable"][0]["cause"]

@@ -7,12 +7,23 @@ import pytest
 from orchestrator.errors import BadConfiguration
 from orchestrator.verification.chaos.injection.record import Fault
 from orchestrator.verification.chaos.load import recording
+from orchestrator.verification.chaos.load.memory import estimate_bytes
 from orchestrator.verification.chaos.parser import parse_scenario, read_scenario
-from orchestrator.verification.chaos.play.admission import why_memory_is_lost, why_temporary
+from orchestrator.verification.chaos.play.admission import (
+    drop_limits,
+    warn_of_evictions,
+    why_load_does_not_fit,
+    why_memory_is_lost,
+    why_temporary,
+)
 from orchestrator.verification.chaos.play.pace import describe_next, find_next, stretch
 from orchestrator.verification.chaos.reporting.event_log import SPARSE_EVENTS_MAX, EventLog
 from orchestrator.verification.chaos.reporting.outages import longest_gap_ms
-from orchestrator.verification.chaos.scenario import SHIPPED, plan, shipped
+from orchestrator.verification.chaos.scenario import SHIPPED, Limits, Load, Scenario, plan, shipped
+from raftcache.operations import REDIS_PREFIXES
+from raftcache.status import Sizes, Status
+
+ALL_LIMITS = dict.fromkeys(Limits.__struct_fields__, 0)
 
 
 def planned(steps):
@@ -42,6 +53,77 @@ def test_shipped_scenarios_that_need_a_temporary_cluster():
 )
 def test_faults_that_could_lose_three_nodes_in_memory(steps, is_lost):
     assert bool(why_memory_is_lost(planned(steps), ["n1", "n2", "n3"], spare=1)) == is_lost
+
+
+@pytest.mark.parametrize(
+    ("clients", "is_stepped", "is_slow", "kept", "warning"),
+    [
+        (1, False, False, Limits(**ALL_LIMITS), ""),
+        (0, False, False, Limits(max_elections=0, max_skipped_steps=0), "without a load"),
+        (
+            1,
+            True,
+            False,
+            Limits(max_skipped_steps=0),
+            "max_unavailable are not checked with --step",
+        ),
+        (1, False, True, Limits(max_skipped_steps=0), "not checked in slow motion"),
+    ],
+)
+def test_limits_that_a_play_can_not_judge_are_left_out(clients, is_stepped, is_slow, kept, warning):
+    scenario = Scenario(name="talk", load=Load(clients=clients), expect=Limits(**ALL_LIMITS))
+
+    played, warnings = drop_limits(scenario, is_stepped=is_stepped, is_slow=is_slow)
+
+    assert played.expect == kept
+    assert [warning in text for text in warnings] == [True] * bool(warning)
+
+
+@pytest.mark.parametrize(
+    ("needed", "free", "evictable", "outcome"),
+    [
+        (10, 20, 0, "silent"),
+        (600, 650, 0, "silent"),
+        (10, 0, 20, "evicts"),
+        (10, 15, 500, "evicts"),
+        (10, 0, 0, "your writes could fail"),
+        (10, 15, 0, "your writes could fail"),
+        (10, 0, 15, "your writes could fail"),
+        (10, -30, 40, "your writes could fail"),
+        (60, 0, 1_000, "has no room"),
+    ],
+)
+def test_a_load_that_takes_memory_from_the_user(needed, free, evictable, outcome):
+    status = Status(sizes=Sizes(bytes=1_000 - free, bytes_max=1_000, evictable_bytes=evictable))
+
+    refusal = why_load_does_not_fit(Load(), needed, "", status)
+
+    assert outcome in (refusal or ("evicts" if warn_of_evictions(needed, status) else "silent"))
+
+
+@pytest.mark.parametrize(("database", "is_refused"), [(0, True), (15, False)])
+def test_a_redis_load_does_not_take_the_last_memory_of_the_jobs(database, is_refused):
+    sizes = Sizes(bytes=500, bytes_max=1_000, job_bytes=490, job_bytes_max=500)
+    status = Status(sizes=sizes, settings={"never_evict": [REDIS_PREFIXES[database].decode()]})
+
+    assert bool(why_load_does_not_fit(Load(protocol="redis"), 10, "redis://", status)) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("mix", "is_stepped", "values"),
+    [
+        ("incr: 1", False, 0),
+        ("get: 1, set: 1, cas: 1", False, 10),
+        ("set: 1", True, 20),
+        ("set: 1, ttl: 1", False, 20),
+        ("hash: 1", False, 60),
+        ("list: 1", False, 80),
+    ],
+)
+def test_the_memory_of_a_load_depends_on_its_mix(mix, is_stepped, values):
+    text = f"load: {{protocol: redis, keys: 10, value: 1MiB, mix: {{{mix}}}}}\nsteps: []"
+
+    assert estimate_bytes(parse_scenario(text.encode()), is_stepped=is_stepped) // 2**20 == values
 
 
 def test_a_scenario_without_a_size_takes_the_running_nodes():
