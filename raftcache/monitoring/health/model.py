@@ -1,7 +1,7 @@
 """The judgement of a cluster at one moment. None always means that something is not known."""
 
 from collections.abc import Sequence
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -9,6 +9,8 @@ Verdict: TypeAlias = Literal["ok", "degraded", "no leader", "no quorum", "down",
 Condition: TypeAlias = Literal[
     "ready", "behind", "cut off", "starting", "paused", "down", "removed", "unknown"
 ]
+APPLYING: Final = "applying log"
+"""The label of a leader that is not ready yet."""
 
 
 class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,7 +34,7 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def word(self) -> str:
         """The condition for a table, or a more exact word if there is one."""
-        if self.label in {"no leader", "joining"}:
+        if self.label in {"no leader", "joining", APPLYING}:
             return self.label
         return self.state if self.condition in {"down", "unknown"} else self.condition
 

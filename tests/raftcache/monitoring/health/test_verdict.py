@@ -194,6 +194,12 @@ def test_a_node_that_cannot_store_writes_is_no_reserve(change, condition, label)
     assert (health.node("n3").condition, health.node("n3").label) == (condition, label)
 
 
+def test_a_leader_is_never_called_behind():
+    leader = judged(3, n1={"applied": 20, "caught_up": False}).node("n1")
+
+    assert (leader.role, leader.label, leader.word) == ("leader", "applying log", "applying log")
+
+
 @pytest.mark.parametrize(("contact_ms", "may_fail"), [(UNHEARD_MS - 1, 1), (UNHEARD_MS, 0)])
 def test_a_follower_that_its_leader_does_not_hear_is_no_reserve(contact_ms, may_fail):
     assert judged(3, n1={"peers": [{"id": "n2", "contact_ms": contact_ms}]}).may_fail == may_fail
