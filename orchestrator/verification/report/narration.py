@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from raftcache.common.text.names import in_order
 from raftcache.monitoring.narration.elections import Election, Elections, explain
+from raftcache.monitoring.narration.sentences import narrate_repair
 
 from ...display import counted
 from .run import Fault, Run
@@ -103,6 +104,13 @@ def _messages(run: Run, election: Election) -> Iterable[dict[str, Any]]:
             is_granted = kind == "vote_granted"
             text = vote if is_granted else f"no {vote}"
             yield {**message, "to": event["candidate"], "text": text, "granted": is_granted}
+
+
+def describe_repairs(run: Run) -> Iterable[dict[str, Any]]:
+    """Yield each repair of a log since the load began."""
+    for event in run.events:
+        if (repair := narrate_repair(event)) and repair.at_ms >= run.began_ms:
+            yield {"at": run.since(repair.at_ms), "text": repair.text}
 
 
 def summarize(run: Run, elections: Sequence[Election]) -> str:

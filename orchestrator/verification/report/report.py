@@ -20,7 +20,7 @@ from raftcache.monitoring.health.tracker import timeline
 from ...files import write_private
 from ..checker.explain import show
 from ..checker.history import UNCHANGING, Operation, Text
-from .narration import describe_elections, elections_of, summarize
+from .narration import describe_elections, describe_repairs, elections_of, summarize
 from .run import Expectation, Fault, Gap, Run
 
 __all__ = ["Expectation", "Fault", "Gap", "Run", "without_terminal_codes", "write_report"]
@@ -84,6 +84,7 @@ def page_data(run: Run) -> dict[str, Any]:
         "blamed": [positions[operation.client, operation.call_ns] for operation in run.blamed],
         "roles": lanes,
         "elections": list(describe_elections(run, elections, lanes)),
+        "repairs": list(describe_repairs(run)),
         "faults": [
             {
                 "from": run.since(fault.from_ms),

@@ -57,7 +57,7 @@ def judge(events: Sequence[Event]) -> list[Event]:
         return [derived for event in events for derived in tracker.add(event)]
     narrator = Narrator()
     told = [
-        story for event in events for story in narrator.add(event) if story["kind"] == "election"
+        story for event in events for story in narrator.add(event) if story["kind"] != event["kind"]
     ]
     return [*_changes(events, in_order(names)), *told]
 

@@ -1,5 +1,6 @@
 """Describes single events in sentences, each with the rule of the Raft paper behind it."""
 
+from collections.abc import Mapping
 from typing import Any, TypeAlias
 
 import msgspec
@@ -42,6 +43,7 @@ class Rules:
     CATCH_UP = "the leader finds where the logs agree, and sends the rest (§5.3)"
     OWN_TERM = "only entries of the leader's term commit by counting (§5.4.2)"
     READ = "a majority confirms each read, so it is never outdated (§8)"
+    SNAPSHOT = "the leader sends a snapshot instead of compacted entries (§7)"
     SAFETY = "all nodes apply the same command at the same index (§5.4.3)"
 
 
@@ -51,8 +53,13 @@ def narrate(event: Event) -> Line | None:
     node = event.get("node", "")
     if not isinstance(at_ms, int | float) or not isinstance(node, str):
         return None
-    line = _describe(event, node)
+    line = _describe(event, node) or _repair(event, node)
     return None if line is None else msgspec.structs.replace(line, at_ms=float(at_ms))
+
+
+def narrate_repair(event: Mapping[str, Any]) -> Line | None:
+    """Return the line of an event in which a leader overwrites a log; None for other events."""
+    return narrate(dict(event)) if event.get("kind") in {"truncated", "installed"} else None
 
 
 def _describe(event: Event, node: str) -> Line | None:
@@ -103,6 +110,28 @@ def _role(event: Event, node: str) -> Line | None:
         case "follower" if event.get("was") == "candidate" and not event.get("leader"):
             return Line(0, f"{node} lost the election of term {term}", Rules.LOST_ELECTION)
     return None
+
+
+def _repair(event: Event, node: str) -> Line | None:
+    match event.get("kind"):
+        case "truncated":
+            leader = f"the leader of term {event.get('term')}"
+            text = f"{node} repairs its log: {leader} overwrites its {_overwritten(event)}"
+            return Line(0, text, Rules.CATCH_UP)
+        case "installed":
+            replaced = f"its log up to entry {event.get('index')}"
+            return Line(0, f"{node} replaces {replaced} with the leader's snapshot", Rules.SNAPSHOT)
+        case _:
+            return None
+
+
+def _overwritten(event: Event) -> str:
+    first, count = event.get("first"), event.get("count")
+    if first is None or count is None:  # Compatibility with 0.7.0: its nodes publish no count.
+        return f"uncommitted entries from {first} on"
+    if count == 1:
+        return f"uncommitted entry {first}"
+    return f"{count:,} uncommitted entries, {first} to {first + count - 1}"
 
 
 def _vote(event: Event, node: str) -> Line:

@@ -6,7 +6,7 @@ from typing import Any
 from raftcache.status import Status
 
 from .elections import Election, Elections, explain, summarize
-from .sentences import narrate
+from .sentences import narrate, narrate_repair
 
 
 def order_of(event: Mapping[str, Any]) -> tuple[float, int]:
@@ -43,18 +43,21 @@ def _step_of(event: Mapping[str, Any]) -> int:
 
 
 class Narrator:
-    """Adds ``text`` to events that are worth a sentence, and an ``election`` event per election."""
+    """Adds ``text`` to events that are worth a sentence, and events for elections and repairs."""
 
     def __init__(self) -> None:
         self._elections = Elections()
         self._last_term = 0
 
     def add(self, event: Mapping[str, Any]) -> list[dict[str, Any]]:
-        """Return the event with its text, and the election that it completes, if any."""
+        """Return the event with its text, and the election or the repair that it completes."""
         if event.get("kind") == "status":
             return [dict(event), *self._past_election(Status.of(event))]
         line = narrate(dict(event))
         told = [{**event, "text": line.text} if line is not None else dict(event)]
+        if repair := narrate_repair(event):
+            fields = {"what": "log repaired", "is_fault": False, "nodes": [event.get("node")]}
+            told.append({"t_ms": repair.at_ms, "kind": "history", **fields, "text": repair.text})
         election = self._elections.add(event)
         if election is not None:
             told.append(self._describe(election))

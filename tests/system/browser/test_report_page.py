@@ -100,6 +100,13 @@ def test_one_colour_has_one_meaning(browser, tmp_path: Path, scheme: str) -> Non
     assert len(set(colours) - {""}) == len(colours)
 
 
+def test_repairs_of_logs_are_listed(browser, tmp_path: Path) -> None:
+    repair = {"t_ms": 1_500, "node": "n2", "term": 3, "kind": "truncated", "first": 7, "count": 2}
+
+    with opened(browser, tmp_path, recorded([], events=[repair])) as tab:
+        assert "n2 repairs its log" in tab.locator("#repairs li:visible").inner_text()
+
+
 def test_expectations_and_output_are_shown_as_text(browser, tmp_path: Path) -> None:
     markup = "<b>bold</b>"
     missed = Expectation(markup, "1", "2", met=False)

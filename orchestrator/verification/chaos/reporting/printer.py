@@ -16,6 +16,7 @@ from typing import Any
 
 from raftcache.common.text.names import join_names
 from raftcache.monitoring.narration.elections import Election
+from raftcache.monitoring.narration.sentences import narrate_repair
 
 from ....display import counted, from_here
 from ...report.narration import after_fault
@@ -82,7 +83,9 @@ class Printer:
         self._line(at_ms, "the load starts" if self._has_load else "the scenario starts")
 
     def event(self, event: dict[str, Any]) -> None:
-        """Do nothing; the demo overrides this to print the events of nodes and faults."""
+        """Print the repair of a log. The demo prints further events."""
+        if (repair := narrate_repair(event)) and repair.at_ms >= self._zero_ms:
+            self._line(repair.at_ms, repair.text)
 
     def fault(self, fault: Fault) -> None:
         """Print a fault, or its end."""

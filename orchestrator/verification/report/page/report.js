@@ -102,6 +102,16 @@ function writeGaps() {
   fold(byId("gaps"), run.gaps.map((gap) => gap.to - gap.from), "longest");
 }
 
+function writeRepairs() {
+  byId("repaired").hidden = !run.repairs.length;
+  for (const { at, text } of run.repairs) {
+    const item = element("li", "", byId("repairs"));
+    goTo(item, seconds(at), at);
+    item.append(` ${text}`);
+  }
+  fold(byId("repairs"), run.repairs.map(() => 0), "earliest");
+}
+
 function writeTerms() {
   let open = TERMS;
   for (const place of document.querySelectorAll(".terms")) {
@@ -121,6 +131,7 @@ writeSteps();
 writeLegend();
 writeFaults();
 writeGaps();
+writeRepairs();
 writeElections();
 writeTerms();
 startChart();

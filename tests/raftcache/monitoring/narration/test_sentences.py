@@ -6,6 +6,9 @@ import pytest
 
 from raftcache.common.text.names import join_names
 from raftcache.monitoring.narration.sentences import Rules, narrate
+from raftcache.monitoring.narration.stream import Narrator
+
+REPAIR = "n3 repairs its log: the leader of term 2 overwrites"
 
 
 def event(kind: str, **fields: Any) -> dict[str, Any]:
@@ -56,6 +59,22 @@ def event(kind: str, **fields: Any) -> dict[str, Any]:
             "n3 has no contact to n1 (connection refused)",
             Rules.SILENCE,
         ),
+        (
+            event("truncated", first=7, count=3),
+            f"{REPAIR} its 3 uncommitted entries, 7 to 9",
+            Rules.CATCH_UP,
+        ),
+        (event("truncated", first=7, count=1), f"{REPAIR} its uncommitted entry 7", Rules.CATCH_UP),
+        (
+            event("truncated", first=7),
+            f"{REPAIR} its uncommitted entries from 7 on",
+            Rules.CATCH_UP,
+        ),
+        (
+            event("installed", index=7),
+            "n3 replaces its log up to entry 7 with the leader's snapshot",
+            Rules.SNAPSHOT,
+        ),
     ],
 )
 def test_event_is_narrated_with_its_time_text_and_rule(
@@ -83,6 +102,14 @@ def test_event_is_narrated_with_its_time_text_and_rule(
 )
 def test_irrelevant_event_is_not_narrated(given: dict[str, Any]) -> None:
     assert narrate(given) is None
+
+
+@pytest.mark.parametrize("given", [event("truncated", first=7), event("installed", index=7)])
+def test_a_repair_becomes_a_line_of_the_history(given: dict[str, Any]) -> None:
+    told, line = Narrator().add(given)
+
+    assert (line["kind"], line["nodes"], line["is_fault"]) == ("history", ["n3"], False)
+    assert line["text"] == told["text"]
 
 
 def test_every_rule_cites_the_paper() -> None:
