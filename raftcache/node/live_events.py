@@ -24,6 +24,8 @@ STATUS_MS = 1_000
 """How often all fields of ``status`` are published."""
 TAIL_ENTRIES = 12
 """How many entries at the end of the log are described."""
+TAIL_TERMS = 8
+"""Of how many terms the first index is published."""
 
 
 class LiveTopic(NamedTuple):
@@ -87,6 +89,7 @@ def _state_fields(node: NodeContext) -> dict[str, Any]:
         "applied": node.store.last_applied,
         "last_index": state.log.last_index,
         "log": _tail(state),
+        "term_starts": state.log.term_starts()[-TAIL_TERMS:],
         "match": {
             name_of(peer): progress.match_index for peer, progress in sorted(state.progress.items())
         },

@@ -61,6 +61,8 @@ def test_the_state_shows_the_end_of_the_log_and_how_far_it_is_replicated() -> No
     assert state["role"] == "leader"
     assert [index for index, _, _ in state["log"]][-1] == state["last_index"] == state["commit"]
     assert {kind for _, _, kind in state["log"]} >= {"noop", "commands"}
+    noop = [(index, term) for index, term, kind in state["log"] if kind == "noop"][-1]
+    assert state["term_starts"][-1] == noop
     assert state["match"] == dict.fromkeys(others, state["last_index"])
     assert {event["node"] for event in audience.of("status")} == set(cluster.names)
 

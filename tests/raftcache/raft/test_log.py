@@ -129,3 +129,15 @@ def test_up_to_date_check_compares_last_term_then_length(
 def test_a_log_with_a_gap_is_refused() -> None:
     with pytest.raises(AssertionError, match="contiguous"):
         Log(log_of(1, first=2))
+
+
+def test_the_first_index_of_a_term_is_known_after_compaction() -> None:
+    log = Log(log_of(1, 1, 3, 3, 3, 4))
+
+    for index in (1, 4, 5):
+        log.compact(index)
+        assert log.term_starts() == [(0, 0), (1, 1), (3, 3), (6, 4)]
+    log.splice(log_of(3, 5, first=6))
+    assert log.term_starts()[-2:] == [(3, 3), (7, 5)]
+    log.reset(20, 6)
+    assert log.term_starts() == [(20, 6)]

@@ -92,6 +92,71 @@ def test_the_end_of_a_log_is_only_stated_for_a_node_that_answers(tab):
     assert tab.evaluate(script, nodes) == ["ends at entry 5", "n3", "last seen at entry 7"]
 
 
+DRAWN_LOGS = """async (nodes) => {
+    const { LogPicture } = await import("./static/log_picture.js");
+    document.body.innerHTML = '<p id="more-logs"></p><svg width="290"></svg>';
+    new LogPicture(document.querySelector("svg")).draw({ nodes, leader: null });
+    return nodes.map(({ id }) => [...document.querySelectorAll(".entry")]
+        .map((entry) => [entry.textContent.match(`^${id}, entry ([0-9]+)`)?.[1], entry])
+        .filter(([index]) => index)
+        .map(([index, entry]) => [index, entry.lastChild.textContent, entry.matches(".conflict")])
+        .map(([index, term, isConflict]) => `${index}@${term}${isConflict ? "!" : ""}`)
+        .join(" "));
+}"""
+
+
+def reported(name: str, commit: int, last: int, starts: list[list[int]]) -> dict:
+    """Return a node as its state describes it, with the last twelve entries of its log."""
+    log = [
+        [index, max(term for first, term in starts if first <= index), "commands"]
+        for index in range(last - 11, last + 1)
+    ]
+    positions = {"commit": commit, "last_index": last}
+    return {"id": name, "isUp": True, **positions, "log": log, "term_starts": starts}
+
+
+@pytest.mark.parametrize(
+    ("last", "starts", "own"),
+    [
+        (22, [[1, 1]], "20@1 21@1! 22@1!"),
+        (70, [[1, 1]], "20@1 21@1! 22@1! 23@1! 24@1! 25@1!"),
+        (23, [[1, 1], [21, 2]], "20@1 21@2! 22@2! 23@2!"),
+    ],
+)
+def test_logs_are_drawn_where_they_diverge_however_far_the_others_are(tab, last, starts, own):
+    nodes = [reported("n1", 9_000, 9_000, [[1, 1], [21, 3]]), reported("n2", 18, last, starts)]
+
+    assert tab.evaluate(DRAWN_LOGS, nodes) == [
+        "20@1 21@3 22@3 23@3 24@3 25@3 8998@3 8999@3 9000@3",
+        own,
+    ]
+
+
+def test_a_log_that_is_only_shorter_does_not_diverge(tab):
+    nodes = [reported("n1", 90, 90, [[1, 1], [21, 3]]), reported("n2", 18, 20, [[1, 1]])]
+
+    assert tab.evaluate(DRAWN_LOGS, nodes) == [" ".join(f"{n}@3" for n in range(81, 91)), ""]
+
+
+def test_each_divergence_is_drawn(tab):
+    nodes = [
+        reported("n1", 90, 90, [[1, 1], [21, 2], [41, 3]]),
+        reported("n2", 18, 21, [[1, 1]]),
+        reported("n3", 40, 41, [[1, 1], [21, 2]]),
+    ]
+
+    assert tab.evaluate(DRAWN_LOGS, nodes)[1:] == ["20@1 21@1!", "20@1 21@2 22@2 40@2 41@2!"]
+
+
+def test_no_conflict_is_claimed_with_entries_that_were_not_reported(tab):
+    nodes = [reported("n1", 90, 90, [[50, 3]]), reported("n2", 20, 21, [[1, 1]])]
+
+    newest, own = tab.evaluate(DRAWN_LOGS, nodes)
+
+    assert newest.startswith("20@? 21@? ")
+    assert own == "20@1 21@1"
+
+
 def test_each_caption_of_a_replay_gets_the_same_time_and_its_stops_share_it(tab):
     times = tab.evaluate("""async () => {
         const { Player } = await import("./static/player.js");

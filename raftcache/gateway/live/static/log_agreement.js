@@ -33,5 +33,5 @@ function notAhead(state, leader, term) {
 }
 
 function withLogOf(leader, state, last_index) {
-  return { ...state, last_index, log: leader.log.filter(([index]) => index <= last_index) };
+  return { ...state, last_index, term_starts: leader.term_starts, log: leader.log.filter(([index]) => index <= last_index) };
 }
