@@ -19,6 +19,45 @@ SEEK = """async (share) => {
     while (document.querySelector("#ring").ariaBusy === "true");
 }"""
 """Moves the handle of the time bar to a share of its length."""
+COVERED = """() => {
+    const BOXES = ".panel, figure, button, input, select, canvas, svg, .badge, .tile, code";
+    const clipped = (box, part) => {
+        let { left, top, right, bottom } = box;
+        for (; part !== document.body; part = part.parentElement) {
+            if (getComputedStyle(part).overflow === "visible") continue;
+            const limit = part.getBoundingClientRect();
+            [left, top] = [Math.max(left, limit.left), Math.max(top, limit.top)];
+            [right, bottom] = [Math.min(right, limit.right), Math.min(bottom, limit.bottom)];
+        }
+        return { left, top, right, bottom };
+    };
+    const parts = [];
+    for (const part of document.querySelectorAll("body *:not(#ring *, #axis, select *)")) {
+        if (!part.checkVisibility() || getComputedStyle(part).clipPath !== "none") continue;
+        if (part.matches(BOXES)) {
+            const box = clipped(part.getBoundingClientRect(), part.parentElement);
+            parts.push({ part, node: part, ...box });
+        }
+        for (const node of part.childNodes) {
+            if (node.nodeType !== Node.TEXT_NODE || !node.data.trim()) continue;
+            const range = new Range();
+            range.selectNode(node);
+            const lines = [...range.getClientRects()];
+            parts.push(...lines.map((box) => ({ part, node, ...clipped(box, part) })));
+        }
+    }
+    const shared = (a, b, from, to) => Math.min(a[to], b[to]) - Math.max(a[from], b[from]);
+    const meet = (a, b) => shared(a, b, "left", "right") > 1 && shared(a, b, "top", "bottom") > 3;
+    // The page scrolls behind the time bar, and rows behind the head of their table.
+    const layerOf = ({ part }) => part.closest("#time, thead");
+    const name = ({ node }) => node.data ?? `${node.tagName}#${node.id}.${node.classList}`;
+    const found = parts.flatMap((a, n) => parts.slice(n + 1)
+        .filter((b) => meet(a, b) && !a.node.contains(b.node) && layerOf(a) === layerOf(b))
+        .map((b) => `${name(a)} / ${name(b)}`));
+    if (document.documentElement.scrollWidth > innerWidth) found.push("the page is too wide");
+    return found;
+}"""
+"""Returns the pairs of texts, controls and panels that lie on each other."""
 
 
 class LivePage:

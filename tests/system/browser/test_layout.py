@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.shell import Shell
 
-from .page import SEEK, LivePage
+from .page import COVERED, SEEK, LivePage
 from .recordings import SCENE_MS, SCENES, names_of, write_recording
 
 pytestmark = pytest.mark.processes
@@ -60,6 +60,17 @@ CONTRASTS = """(pairs) => {
 }"""
 
 
+HUES = """(names) => {
+    const probe = document.body.appendChild(document.createElement("i"));
+    return names.map((name) => {
+        probe.style.color = `var(--${name})`;
+        const [r, g, b] = getComputedStyle(probe).color.match(/\\d+/g).map(Number);
+        return (Math.atan2(Math.sqrt(3) * (g - b), 2 * r - g - b) * 180) / Math.PI;
+    });
+}"""
+"""Returns angles on the colour wheel: 0 is red, and 60 is yellow."""
+
+
 @pytest.fixture(scope="module")
 def viewer(browser, shell: Shell) -> Iterator[LivePage]:
     with LivePage(browser, shell.document("up")["page"], reduced_motion="reduce") as page:
@@ -98,6 +109,17 @@ def test_labels_never_overlap_and_no_part_moves(
             places.append(viewer.tab.evaluate(BOXES, PARTS))
 
         assert all(one == places[0] for one in places), width
+
+
+def test_nothing_is_covered_where_a_layout_is_narrowest(viewer: LivePage, tmp_path: Path) -> None:
+    show(viewer, tmp_path, names_of(9))
+    for width in (360, 760, 1200):
+        viewer.tab.set_viewport_size({"width": width, "height": 800})
+        seek(viewer, "partitioned")
+        for name in ("Nodes", "Cache", "Queues", "Data", "Locks", "Logs", "Cluster"):
+            viewer.open_tab(name)
+
+            assert viewer.tab.evaluate(COVERED) == [], (width, name)
 
 
 def test_cluster_and_all_controls_are_visible_at_1440_by_900(
@@ -185,3 +207,12 @@ def test_texts_have_the_contrast_that_wcag_aa_asks_for(viewer: LivePage, scheme:
     ratios = viewer.tab.evaluate(CONTRASTS, pairs)
 
     assert [pair for pair, ratio in zip(pairs, ratios, strict=True) if ratio < 4.5] == []
+
+
+@pytest.mark.parametrize("scheme", ["light", "dark"])
+def test_no_term_has_the_colour_of_a_failure(viewer: LivePage, scheme: str) -> None:
+    viewer.tab.emulate_media(color_scheme=scheme)
+
+    hues = viewer.tab.evaluate(HUES, [f"term-{number}" for number in range(6)])
+
+    assert [hue for hue in hues if abs(hue) < 60] == []

@@ -10,6 +10,7 @@ import { drawNode, newNode, reachOf } from "./node_shape.js";
 import { dotOf, signOfCondition } from "./signs.js";
 
 const MOVE_MS = 600;
+const DOT_RADIUS_MAX = 6;
 const FEW_NODES = 7; // with more, only the links of the leader and faulty ones are drawn
 const FEW_LINKS = 48;
 const SAME_NOTES = 4; // a note that more nodes have is left to their colours and signs
@@ -127,9 +128,8 @@ export class ClusterPicture {
     return found;
   }
 
-  /* What a node says to several others is written once. */
   drawMessages(view, flights, labels, { isSlow, isStill }) {
-    const said = new Set();
+    const places = new Map();
     const known = flights.filter(({ message }) => this.places.has(message.from) && this.places.has(message.to));
     reconcile(this.layers.messages, new Map(known.map((flight) => [flight.message, flight])), ({ message }) => this.newDot(message), (dot, { message, progress }) => {
       const kind = KINDS[message.type] ?? (message.isHeartbeat ? "heartbeat" : "entries");
@@ -140,15 +140,14 @@ export class ClusterPicture {
         transform: `translate(${place.x.toFixed(1)} ${place.y.toFixed(1)})`,
         tabindex: isStill ? 0 : null,
       });
-      const key = `${view.nodes.length > 5 ? "" : message.from} ${describeMessage(message)}`;
-      if (!isSlow || kind === "heartbeat" || said.has(key)) return;
-      if (labels.putNear(key, describeMessage(message), "strong", place, 9, [UP, DOWN, RIGHT, LEFT])) said.add(key);
+      places.set(message, place);
     });
+    if (isSlow) labelMessages(places, view, labels);
   }
 
   newDot(message) {
     const dot = shape("g", { "aria-label": `${message.from} to ${message.to}: ${describeMessage(message)}` },
-      shape("circle", { class: "reach", r: 11 }), dotOf(KINDS[message.type], this.radius > 24 ? 6 : 4));
+      shape("circle", { class: "reach", r: 11 }), dotOf(KINDS[message.type], this.radius > 24 ? DOT_RADIUS_MAX : 4));
     return onPress(dot, () => this.selection.chooseMessage(message), "pointerdown"); // it has moved on before a click ends
   }
 
@@ -160,6 +159,16 @@ export class ClusterPicture {
     const gap = Math.min(length / 2, reachOf(this.radius) + 4);
     const way = gap + progress * (length - 2 * gap);
     return { x: from.x + dx * way - dy * 6, y: from.y + dy * way + dx * 6 };
+  }
+}
+
+/* `places` are those of the messages. What a node says to several others is written once. */
+function labelMessages(places, view, labels) {
+  for (const place of places.values()) labels.keepFree(place, DOT_RADIUS_MAX);
+  for (const [message, place] of places) {
+    const key = `${view.nodes.length > 5 ? "" : message.from} ${describeMessage(message)}`;
+    if (message.isHeartbeat || labels.placed.has(key)) continue;
+    labels.putNear(key, describeMessage(message), "strong", place, 9, [UP, DOWN, RIGHT, LEFT]);
   }
 }
 

@@ -8,8 +8,13 @@ const PADDING = 3;
 export class Labels {
   /* `discs` are the centres of the nodes, which no label may cover. */
   constructor(width, height, discs, radius) {
-    Object.assign(this, { width, height, discs, radius });
-    this.placed = new Map();
+    Object.assign(this, { width, height, discs: [], placed: new Map() });
+    for (const centre of discs) this.keepFree(centre, radius);
+  }
+
+  /* No later label covers this disc. */
+  keepFree({ x, y }, radius) {
+    this.discs.push({ x, y, radius });
   }
 
   /* Puts a label on a point, if that is free. Returns whether it is. */
@@ -33,7 +38,7 @@ export class Labels {
   }
 
   covers({ x, y, half }) {
-    const reaches = (disc) => Math.hypot(Math.max(0, Math.abs(disc.x - x) - half), Math.max(0, Math.abs(disc.y - y) - HEIGHT / 2)) < this.radius;
+    const reaches = (disc) => Math.hypot(Math.max(0, Math.abs(disc.x - x) - half), Math.max(0, Math.abs(disc.y - y) - HEIGHT / 2)) < disc.radius;
     const meets = (other) => Math.abs(other.x - x) < other.half + half && Math.abs(other.y - y) < HEIGHT;
     return this.discs.some(reaches) || [...this.placed.values()].some(meets);
   }
