@@ -28,6 +28,8 @@ class CleanupStack(ExitStack):
     def __enter__(self) -> Self:
         """Install the signal handlers. The previous ones are restored after all other calls."""
         for number in self._signals:
+            if number == signal.SIGHUP and signal.getsignal(number) is signal.SIG_IGN:
+                continue  # as with `nohup`
             previous = signal.signal(number, _interrupt)
             self.callback(signal.signal, number, previous)
         return self

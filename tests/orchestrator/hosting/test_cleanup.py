@@ -36,6 +36,15 @@ def test_signal_runs_the_cleanups_and_restores_the_handler(number: signal.Signal
     assert signal.getsignal(number) is before
 
 
+def test_sighup_stays_ignored_under_nohup() -> None:
+    before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        with CleanupStack():
+            assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    finally:
+        signal.signal(signal.SIGHUP, before)
+
+
 def test_ctrl_c_does_not_interrupt_the_cleanups() -> None:
     done: list[str] = []
 
