@@ -64,7 +64,7 @@ class CommandFaults:
     @property
     def injected(self) -> int:
         """How many faults were injected."""
-        executed = [fault for fault in self._faults if not fault.skipped]
+        executed = [fault for fault in self._faults if not (fault.skipped or fault.is_redundant)]
         return sum(fault.action in {*FAULTS, *ADMIN_ACTIONS} for fault in executed)
 
     def exit_code(self, code: int) -> int:

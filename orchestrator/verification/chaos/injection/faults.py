@@ -30,12 +30,20 @@ from ....hosting.lifecycle.link_rules import change_rules, confirm_rules
 from ....hosting.lifecycle.process_faults import restore_processes
 from ....hosting.membership.commands import begin, try_resolve_interrupted
 from ....progress import polling
-from ..scenario import ADMIN_ACTIONS, CAPTION_ONLY, FAULTS, ScheduledStep, Step, is_on_load
+from ..scenario import (
+    ADMIN_ACTIONS,
+    CAPTION_ONLY,
+    FAULTS,
+    LINK_FAULTS,
+    ScheduledStep,
+    Step,
+    is_on_load,
+)
 from .disk_faults import ONLY_TEMPORARY, DiskFaults
 from .link_steps import name_links
 from .process_pool import ProcessPool
 from .record import Fault, Wait, whole_ms_now
-from .targets import choose_from_pool, choose_nodes
+from .targets import changes_nothing, choose_from_pool, choose_nodes
 
 HEAL_SECONDS_MAX = 60.0
 FOLLOW_SECONDS = 0.1
@@ -130,7 +138,7 @@ class FaultInjector:
             elif step.action != CAPTION_ONLY:
                 view = None if wait is None else wait.view
                 link = choose_nodes(self.paths, fault, step, self._rng, view)
-                fault.skipped = fault.skipped or self._find_objection(fault)
+                fault.skipped = fault.skipped or self._find_objection(fault, link)
             fault.at_ms = whole_ms_now()
             if fault.skipped:
                 self._after(fault)
@@ -258,7 +266,7 @@ class FaultInjector:
                 f"not all nodes are ready {seconds:g} s after the last fault: {error.message}"
             ) from error
 
-    def _find_objection(self, _fault: Fault, /) -> str:
+    def _find_objection(self, _fault: Fault, _link: LinkFault | None, /) -> str:
         """Return why a step must be skipped. On a temporary cluster, every step is allowed."""
         return ""
 
@@ -303,6 +311,8 @@ class FaultInjector:
     ) -> None:
         length_ms = math.inf if for_ms is None else for_ms
         entry = _OpenFault(fault, fault.planned_ms + length_ms, link, self.owner + new_fault_id())
+        if not entry.is_on_load and fault.action in {*LINK_FAULTS, "kill", "stop", "pause"}:
+            fault.is_redundant = changes_nothing(fault, link, FaultFile(self.paths).faults)
         with self._lock:
             self._open[fault.number] = entry
         if link is not None:
@@ -420,6 +430,9 @@ class FaultInjector:
             follow(entry, file.faults, max(file.changed_ms, after.at_ms if after else 0.0))
             if entry.id not in file.faults:
                 continue
+            if entry.fault.is_redundant:
+                others = file.faults.without(entry.id)
+                entry.fault.is_redundant = changes_nothing(entry.fault, entry.link, others)
             if entry.link is not None and not entry.is_confirmed:
                 self._confirm_late(entry, entry.link)
             elif entry.fault.action == "pause":  # supervisord may have started another process

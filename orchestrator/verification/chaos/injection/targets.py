@@ -3,8 +3,8 @@
 import random
 from collections.abc import Sequence
 
-from ....admin.cluster import PAUSED
-from ....admin.faults import STATE_AFTER, LinkFault
+from ....admin.cluster import PAUSED, UP
+from ....admin.faults import STATE_AFTER, FaultList, LinkFault
 from ....admin.observe.view import ClusterView, NodeView
 from ....admin.selectors import Candidates, resolve
 from ....errors import NoQuorum, UsageError
@@ -55,6 +55,16 @@ def choose_nodes(
         return None
 
 
+def changes_nothing(fault: Fault, link: LinkFault | None, others: FaultList) -> bool:
+    """Return whether other faults have all the effects of this one already."""
+    states = {name: others.process_state(name) for name in others.nodes}
+    if link is not None:
+        absent = [name for name, state in states.items() if state != UP]
+        return link.without(absent).present_pairs <= others.link_state().cuts
+    affected = {UP} if fault.action == "pause" else {UP, PAUSED}
+    return fault.action in STATE_AFTER and affected.isdisjoint(map(states.get, fault.targets))
+
+
 def _choose(
     paths: Paths,
     fault: Fault,
@@ -71,6 +81,10 @@ def _choose(
         fault.cuts_off_leader = cuts_off_leader(link, nodes)
         return link
     names = resolve([step.selector], nodes, rng)
+    if step.action == "transfer" and nodes.leader in names:
+        names.remove(nodes.leader)
+        if not names:
+            raise UsageError(f"{nodes.leader} leads already")
     fault.targets = [name for name in names if _fits(paths, step.action, view.node(name))]
     if not fault.targets:
         states = ", ".join(f"{name} is {view.node(name).state}" for name in names)

@@ -10,7 +10,7 @@ from raftcache.common.text.names import join_names
 from raftcache.monitoring.health.links import is_cut
 
 from ....admin.cluster import UP
-from ....admin.faults import FaultList
+from ....admin.faults import FaultList, LinkFault
 from ....admin.observe.start_progress import StartProgress
 from ....admin.observe.view import ClusterView
 from ....errors import CheckFailed, NoQuorum
@@ -24,6 +24,7 @@ from ....progress import Deadline
 from ..injection.faults import FOLLOW_SECONDS, HEAL_SECONDS_MAX, FaultInjector
 from ..injection.record import Fault
 from ..injection.schedule import Readiness
+from ..injection.targets import changes_nothing
 
 OWNER = "play-"
 """The beginning of the ids of a play's faults."""
@@ -40,13 +41,16 @@ def of_others(faults: FaultList) -> FaultList:
 
 
 class PlayInjector(FaultInjector):
-    """Ends no fault of others, and no node on which the data depends."""
+    """Ends or repeats no fault of others, and ends no node on which the data depends."""
 
     owner = OWNER
 
-    def _find_objection(self, fault: Fault, /) -> str:
+    def _find_objection(self, fault: Fault, link: LinkFault | None, /) -> str:
+        faults = FaultFile(self.paths).faults
+        if changes_nothing(fault, link, of_others(faults)):
+            return "it would change nothing, because of a fault that is not from this play"
         if fault.action in {"start", "resume"}:
-            own = FaultFile(self.paths).faults.owned_by(OWNER)
+            own = faults.owned_by(OWNER)
             chosen = fault.targets
             fault.targets = [name for name in chosen if own.process_state(name) != UP]
             if not fault.targets:

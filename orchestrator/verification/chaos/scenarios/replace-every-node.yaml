@@ -17,7 +17,7 @@ expect:
 
 steps:
   - {at: 1s, add: 2, when: ready}
-  - {at: 5s, transfer: n1, when: ready}
+  - {at: 5s, transfer: "n1,n2", when: ready}
   - {at: 7s, remove: "n1,n2", when: ready}
   - {at: 11s, add: n6, when: ready}
   - {at: 15s, remove: n3, when: ready}

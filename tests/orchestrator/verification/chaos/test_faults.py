@@ -91,6 +91,12 @@ def test_fault_records_the_nodes_selected_at_injection(faults, cluster):
     assert state_of(cluster, before.leader) == "killed"
 
 
+def test_a_transfer_to_the_leader_is_skipped(faults):
+    fault = fire(faults, "transfer: leader")
+
+    assert fault.skipped == f"{fault.leader} leads already"
+
+
 @pytest.mark.parametrize(
     ("lasting", "short", "state", "words"),
     [
@@ -112,6 +118,9 @@ def test_node_keeps_the_state_of_the_fault_that_lasts_longer(
     assert [fault.skipped for fault in faults.faults] == ["", ""]
     assert (state_of(cluster, "n2"), describe_end(fired[steps[1]])) == (state, words)
     assert fired[steps[0]].undone_ms is None
+    faults.undo_due()
+    is_covered = not is_short_first and (lasting, short) != ("pause", "kill")
+    assert [fired[text].is_redundant for text in steps] == [False, is_covered]
     faults.undo_all()
     cluster.wait("ready", seconds=BOUND_S)
 

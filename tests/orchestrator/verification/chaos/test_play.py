@@ -231,11 +231,13 @@ def test_faults_of_the_user_outlast_the_play_and_its_repair_steps(site, before_e
     site.shell.document("isolate", "n3")
     actions = [lambda: site.shell.document("pause", "n3")]
     before_enter(lambda: actions.pop()() if actions else None)
-    steps = ["pause: n3, when: ready", "isolate: n3", "heal: all", "resume: all", "resume: all"]
+    steps = ["pause: n3, when: ready", "isolate: n3", "link: all all, delay: 1ms", "heal: all"]
+    steps += ["pause: 'n2,n3'", "resume: all", "resume: all"]
     scenario = "steps:\n" + "".join(f"  - {{at: 0s, {step}}}\n" for step in steps)
 
     result = site.play(scenario, "--step", "--no-load")
 
+    assert all("would change nothing" in fault["skipped"] for fault in result["faults"][:2])
     assert result["faults"][-1]["skipped"] == "the fault of n3 is not from this play"
     assert "n1 and n2," in result["states"]["note"]
     assert result["lost"] is None
