@@ -148,6 +148,8 @@ def _list(call: CommandCall) -> int:
     for scenario in scenarios:
         seconds = f"{scenario.duration_ms / 1_000:g} s"
         uses = "run only" if why_temporary(scenario) else "run or play"
+        if scenario.min_nodes:
+            uses += f" on {scenario.min_nodes} or more nodes"
         call.console.say(
             f"{call.console.paint(scenario.name.ljust(width), 'bold')}  "
             f"{counted(scenario.nodes, 'node')}, {seconds}; {uses}"
@@ -156,9 +158,7 @@ def _list(call: CommandCall) -> int:
     call.console.say()
     page = find_page("docs/concepts/chaos.md")
     call.console.say(f"{PROGRAM} chaos run NAME    or a FILE of your own: {page}")
-    call.console.say(
-        f"{PROGRAM} chaos play NAME   on your running cluster, if it has as many nodes"
-    )
+    call.console.say(f"{PROGRAM} chaos play NAME   on your running cluster")
     call.console.document(
         scenarios=[
             {

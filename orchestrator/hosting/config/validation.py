@@ -5,7 +5,8 @@ Each value has a :data:`Check`. Conditions between several values are left to th
 
 import difflib
 import re
-from collections.abc import Callable, Iterable
+import unicodedata
+from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -31,6 +32,8 @@ class Rule(msgspec.Struct, frozen=True):
     """Formats the values of all fields as in the file."""
     takes_list: bool = False
     """Whether the value can be a list, which is checked as a text with commas."""
+    is_free_text: bool = False
+    """Whether characters that only look like ASCII are allowed."""
 
     def __call__(self, value: Scalar) -> Any:
         """Check a value."""
@@ -88,8 +91,8 @@ class SpecReader:
             found = check(value)
         except ValueError as error:
             message = f"{path}: {error}"
-            problem = problem_with(value.mark, value.text, message, quoted=value.quoted)
-            self.problems.append(problem)
+            suspect = "" if isinstance(check, Rule) and check.is_free_text else value.text
+            self.problems.append(problem_with(value.mark, suspect, message, quoted=value.quoted))
             return
         for field, part in zip(fields, found if len(fields) > 1 else (found,), strict=True):
             self.values[field] = part
@@ -132,12 +135,12 @@ def read_file(path: Path) -> bytes:
         raise file_error(error) from error
 
 
-def parse_file(data: bytes, name: str) -> Node | None:
+def parse_file(data: bytes, name: str, free_text: Collection[str] = ()) -> Node | None:
     """Parse the content of the file ``name``, or raise ``BadConfiguration``."""
     from .yaml_text import parse  # noqa: PLC0415 - `wait` and `schema` need no parser
 
     try:
-        return parse(data)
+        return parse(data, free_text)
     except MalformedText as error:
         raise configuration_error(name, [error.problem]) from error
 
@@ -196,6 +199,22 @@ def quantity(low_text: str, high_text: str, allowed: str = "") -> Rule:
     pattern = SIZE_PATTERN if is_size else DURATION_PATTERN
     schema = {"type": "string", "pattern": f"^{pattern}$", "description": allowed}
     return Rule(check, schema, write_size if is_size else "{}ms".format)
+
+
+def printable_text(low: int, high: int) -> Rule:
+    """Return the check of a line of free text, with bounds for its length."""
+
+    def check(value: Scalar) -> str:
+        text = " ".join(value.text.split())
+        expected = f"expected {low} to {high} printable characters"
+        if not low <= len(text) <= high:
+            raise ValueError(f"{expected}, not {len(text)}")
+        for character in text:
+            if unicodedata.category(character) in {"Cc", "Cs"}:
+                raise ValueError(f"{expected}; U+{ord(character):04X} is not printable")
+        return text
+
+    return Rule(check, {"type": "string", "minLength": low, "maxLength": high}, is_free_text=True)
 
 
 def choice(*words: str) -> Rule:

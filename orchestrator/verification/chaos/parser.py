@@ -4,7 +4,6 @@ The grammar is the tables at the bottom.
 """
 
 import re
-import unicodedata
 from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any
@@ -18,17 +17,20 @@ from ...admin.selectors import Candidates, resolve
 from ...display import shorten
 from ...errors import OrchestratorError, UsageError
 from ...hosting.config.cluster_file import checked_spec
+from ...hosting.config.free_text import advise_quotes
 from ...hosting.config.spec import NODES_MAX, Spec
 from ...hosting.config.table import TREE
 from ...hosting.config.validation import (
     Check,
     Entry,
+    Rule,
     SpecReader,
     boolean,
     choice,
     configuration_error,
     integer,
     parse_file,
+    printable_text,
     quantity,
     read_file,
 )
@@ -71,6 +73,7 @@ FIRINGS_MAX = 1_000
 STEPS_MAX = 100
 NAME_CHARACTERS_MAX = 80
 CAPTION_CHARACTERS_MAX = 200
+ABOUT_CHARACTERS_MAX = 500
 
 
 def read_scenario(
@@ -78,7 +81,7 @@ def read_scenario(
 ) -> Scenario:
     """Read and check a scenario; ``nodes`` overrules what it says of its cluster's size.
 
-    ``members`` are the nodes of a running cluster. They apply unless the file has another size.
+    ``members`` are the nodes of a running cluster. They apply if the file allows their number.
 
     Raises:
         BadConfiguration: the message has a line for every problem: ``file:line:column: what``.
@@ -94,7 +97,7 @@ def parse_scenario(
     members: Collection[str] = (),
 ) -> Scenario:
     """Check the bytes of a scenario; ``name`` is how messages call it."""
-    tree = parse_file(data, name)
+    tree = parse_file(data, name, free_text=("about", "say"))
     if not isinstance(tree, Mapping):
         what = "expected settings, such as `duration: 30s` and `steps:`"
         raise configuration_error(name, [Problem(Mark() if tree is None else tree.mark, what)])
@@ -115,7 +118,7 @@ class _Reading(SpecReader):
         self.mapping(Mapping(tree.mark, plain), "", _TOP)
         self._stated_nodes = 0
         self.spec, self.shape = self._read_cluster(parts["cluster"])
-        self.nodes = nodes or self._stated_nodes or len(members) or self.spec.nodes
+        self.nodes = nodes or self._size_for(members)
         self._check_load()
         self.duration_ms: int = self.values.get("duration_ms", Scenario(name="").duration_ms)
         self._selectors: list[tuple[Mark, Step]] = []
@@ -144,6 +147,18 @@ class _Reading(SpecReader):
             steps=tuple(self.steps),
             **values,
         )
+
+    def _size_for(self, members: Collection[str]) -> int:
+        """Return the number of the members if the file allows it, or else the size of a run."""
+        least: int = self.values.get("min_nodes", 1)
+        if 0 < self._stated_nodes < least:
+            what = f"min_nodes: must not exceed cluster.nodes ({self._stated_nodes})"
+            self.problem(self.marks["min_nodes"], what)
+        if self._stated_nodes and "min_nodes" not in self.values:
+            return self._stated_nodes
+        if len(members) >= least:
+            return len(members)
+        return self._stated_nodes or max(least, self.spec.nodes)
 
     def _read_cluster(self, part: tuple[Mark, Node] | None) -> tuple[Spec, str]:
         node = None if part is None else part[1]
@@ -222,7 +237,8 @@ class _Reading(SpecReader):
             return None
         walk = SpecReader()
         walk.mapping(item, "", _STEP)
-        self.problems += [*walk.problems, *_step_problems(walk, item, self.duration_ms)]
+        problems = [*walk.problems, *_step_problems(walk, item, self.duration_ms)]
+        self.problems += [_with_advice(problem, item) for problem in problems]
         actions = _actions_of(item)
         if len(actions) != 1:
             return None
@@ -253,6 +269,17 @@ class _Reading(SpecReader):
                 self.problem(mark, "damage: nodes have no files with `durability: memory`")
             elif problem := _selector_problem(step, names):
                 self.problem(mark, f"{step.action}: {problem}")
+
+
+def _with_advice(problem: Problem, item: Mapping) -> Problem:
+    """Advise quotes if the problem of a step may be in the rest of an unquoted caption."""
+    _, caption = item.items.get("say", (None, None))
+    if not isinstance(caption, Scalar) or caption.quoted:
+        return problem
+    if problem.mark.line != caption.mark.line or problem.mark <= caption.mark:
+        return problem
+    advice = f"if it belongs to the caption, {advise_quotes('say')}"
+    return Problem(problem.mark, f"{problem.message}; {advice}")
 
 
 def _actions_of(item: Mapping) -> list[str]:
@@ -408,21 +435,6 @@ def _when(value: Scalar) -> bool:
     return bool(choice("ready")(value))
 
 
-def _about(value: Scalar) -> str:
-    text = " ".join(value.text.split())
-    if len(text) > 500:
-        raise ValueError(f"{len(text)} characters; at most 500 are allowed")
-    return text
-
-
-def _caption(value: Scalar) -> str:
-    text = " ".join(value.text.split())
-    has_controls = any(unicodedata.category(character) in {"Cc", "Cs"} for character in text)
-    if not 1 <= len(text) <= CAPTION_CHARACTERS_MAX or has_controls:
-        raise ValueError(f"expected 1 to {CAPTION_CHARACTERS_MAX} printable characters")
-    return text
-
-
 def _selector(action: str) -> Any:
     def check(value: Scalar) -> str:
         text = value.text.strip()
@@ -487,8 +499,8 @@ _CLUSTER = {name: TREE[name] for name in ("nodes", "raft", "storage")}
 """What a scenario may set for its cluster."""
 
 _TOP: dict[str, Entry] = {
-    "name": (_name, ("name",)),
-    "about": (_about, ("about",)),
+    "name": (Rule(_name, {}, is_free_text=True), ("name",)),
+    "about": (printable_text(0, ABOUT_CHARACTERS_MAX), ("about",)),
     "seed": (integer(0, 2**32 - 1), ("seed",)),
     "duration": (quantity("1s", "1h"), ("duration_ms",)),
     "cluster": {},
@@ -505,6 +517,7 @@ _TOP: dict[str, Entry] = {
         "redis_jobs": (quantity("1MiB", "32MiB"), ("redis_jobs_bytes",)),
     },
     "steps": {},
+    "min_nodes": (integer(1, NODES_MAX), ("min_nodes",)),
     "expect": {
         "max_unavailable": (quantity("1ms", "1h"), ("max_unavailable_ms",)),
         "max_elections": (integer(0, 1_000_000), ("max_elections",)),
@@ -521,5 +534,5 @@ _STEP: dict[str, Entry] = {
     **{action: (_selector(action), (action,)) for action in ACTIONS},
     **_ACTION_SETTINGS,
     "when": (_when, ("when_ready",)),
-    "say": (_caption, ("caption",)),
+    "say": (printable_text(1, CAPTION_CHARACTERS_MAX), ("caption",)),
 }

@@ -140,6 +140,8 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     """None: each run draws a seed and prints it."""
     duration_ms: int = 30_000
     nodes: int = 3
+    min_nodes: int | None = None
+    """The smallest cluster for a play, if the file names one."""
     shape: str = ""
     """The other settings of its cluster, as lines of a cluster.yaml."""
     load: Load = Load()

@@ -5,9 +5,6 @@ name: all-at-once
 about: All nodes are killed at the same moment and started again, twice; then all are frozen.
 duration: 30s
 
-cluster:
-  nodes: 3
-
 load:
   clients: 6
   rate: 240/s

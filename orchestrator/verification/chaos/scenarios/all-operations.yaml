@@ -5,9 +5,7 @@
 name: all-operations
 about: Leaders die and are cut off while clients do everything that there is.
 duration: 30s
-
-cluster:
-  nodes: 3
+min_nodes: 2
 
 load:
   clients: 6

@@ -2,8 +2,9 @@
 # the cluster must work on; and the node that does not hear its leader must not depose it for that.
 
 name: bridge
-about: Two nodes lose each other and see only the third; five nodes in all their shapes of it.
+about: Groups of nodes lose each other, and only other nodes connect them; in several shapes.
 duration: 30s
+min_nodes: 5
 
 cluster:
   nodes: 5
@@ -19,4 +20,4 @@ steps:
   - {at: 8s, partition: "leader,n1,n2|n3,n4,n5", for: 3s, when: ready}  # the leader may be in both
   - {at: 13s, partition: "leader|one-follower", for: 3s, when: ready}   # three others bridge them
   - {at: 18s, partition: "n1,n2,n3|n3,n4,n5", for: 4s, when: ready}     # n3 again, said otherwise
-  - {at: 24s, partition: "n1|n2|n4|n5", for: 3s, when: ready}           # only n3 has a majority
+  - {at: 24s, partition: "n1|n2|n4|n5", for: 3s, when: ready}           # of five, only n3 has a majority

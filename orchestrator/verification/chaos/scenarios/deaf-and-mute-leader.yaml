@@ -5,9 +5,7 @@
 name: deaf-and-mute-leader
 about: Nobody hears the leader for a while; then it hears nobody; then a follower, likewise.
 duration: 29s
-
-cluster:
-  nodes: 3
+min_nodes: 2
 
 load:
   clients: 6

@@ -2,11 +2,9 @@
 # majority is always there.
 
 name: every-node-in-turn
-about: Each node is killed, then each is ended in order, then each is frozen; one at a time.
+about: n1, n2 and n3 are killed, then ended in order, then frozen; one at a time.
 duration: 36s
-
-cluster:
-  nodes: 3
+min_nodes: 3
 
 load:
   clients: 6

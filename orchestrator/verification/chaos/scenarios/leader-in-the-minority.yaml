@@ -2,8 +2,9 @@
 # side elects a leader of its own; when they meet again, what the minority took on gives way.
 
 name: leader-in-the-minority
-about: Five nodes; the leader and one follower on one side, the majority on the other.
+about: The leader and one follower are on one side of a partition, the majority on the other.
 duration: 30s
+min_nodes: 5
 
 cluster:
   nodes: 5

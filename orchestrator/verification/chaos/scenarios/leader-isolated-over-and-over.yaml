@@ -4,9 +4,7 @@
 name: leader-isolated-over-and-over
 about: Whoever leads is cut off from all others, again and again; clients still reach it.
 duration: 30s
-
-cluster:
-  nodes: 3
+min_nodes: 2
 
 load:
   clients: 6

@@ -4,9 +4,6 @@ name: leader-killed-over-and-over
 about: Whoever leads is killed, again and again, and started again each time.
 duration: 30s
 
-cluster:
-  nodes: 3
-
 load:
   clients: 6
   rate: 240/s                 # of all clients together

@@ -4,9 +4,9 @@
 name: lossy-links
 about: All links lose, double, delay and reorder frames; leaders die, snapshots and votes get lost.
 duration: 30s
+min_nodes: 2
 
 cluster:
-  nodes: 3
   storage: {snapshot_wal: 1MiB}
 
 load:

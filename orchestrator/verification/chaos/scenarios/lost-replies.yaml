@@ -5,9 +5,6 @@ name: lost-replies
 about: Requests and replies of clients are lost and delayed; no write may fail or be applied twice.
 duration: 20s
 
-cluster:
-  nodes: 3
-
 load:
   clients: 6
   rate: 200/s

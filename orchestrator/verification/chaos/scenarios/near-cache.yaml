@@ -5,9 +5,7 @@
 name: near-cache
 about: Near caches must stay current while nodes are cut off, suspended and killed.
 duration: 30s
-
-cluster:
-  nodes: 3
+min_nodes: 2
 
 load:
   clients: 2

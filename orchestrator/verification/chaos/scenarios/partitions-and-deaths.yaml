@@ -2,8 +2,9 @@
 # a partition, a leader that is frozen while it is cut off, a heal while a majority is down.
 
 name: partitions-and-deaths
-about: Five nodes; partitions of every shape at odd times, and kills and freezes between them.
+about: Partitions of every shape at odd times, and kills and freezes between them.
 duration: 45s
+min_nodes: 5
 
 cluster:
   nodes: 5

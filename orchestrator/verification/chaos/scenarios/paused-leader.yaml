@@ -5,9 +5,6 @@ name: paused-leader
 about: Whoever leads is frozen until it was replaced; back again, it must not answer as a leader.
 duration: 30s
 
-cluster:
-  nodes: 3
-
 load:
   clients: 8
   rate: 400/s

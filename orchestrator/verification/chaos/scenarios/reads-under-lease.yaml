@@ -4,9 +4,9 @@
 name: reads-under-lease
 about: Leaders with a read lease are frozen, killed, stopped and cut off; no read may be stale.
 duration: 30s
+min_nodes: 2
 
 cluster:
-  nodes: 3
   raft: {read_lease: always}
 
 load:

@@ -4,9 +4,9 @@
 name: reads-without-lease
 about: Leaders without read leases are frozen, killed, stopped and cut off; no read may be stale.
 duration: 30s
+min_nodes: 2
 
 cluster:
-  nodes: 3
   raft: {read_lease: never}
 
 load:

@@ -4,9 +4,7 @@
 name: redis-clients
 about: Leaders are killed, suspended and cut off while the load uses the Redis protocol.
 duration: 30s
-
-cluster:
-  nodes: 3
+min_nodes: 2
 
 load:
   protocol: redis

@@ -9,9 +9,6 @@ name: redis-jobs
 about: No element or message may be lost while nodes and gateways fail and the cache is full.
 duration: 36s
 
-cluster:
-  nodes: 3
-
 load:
   clients: 2
   rate: 50/s

@@ -1,9 +1,10 @@
-# Everything at once and at odd times: five nodes of which some are always dead or frozen, at
+# Everything at once and at odd times: some nodes are always dead or frozen, at
 # moments without a majority. Nothing may be lost, whatever comes together.
 
 name: storm
-about: Five nodes; kills, freezes and restarts at odd times, now and then of a majority.
+about: Kills, freezes and restarts at odd times, now and then of a majority.
 duration: 45s
+min_nodes: 2
 
 cluster:
   nodes: 5

@@ -3,37 +3,36 @@
 name: tour
 about: "Four failures under load: a follower, the leader, the network, and the majority."
 duration: 62s
-cluster:
-  nodes: 3
+min_nodes: 3
 load:
-  clients: 4
+  clients: 8  # Each leaves at most one write with the isolated leader, and some only read.
   rate: 100/s
 steps:
   - at: 5s
     kill: one-follower
     when: ready
-    say: A follower is killed. Watch whether the other two nodes keep committing writes.
+    say: "A follower is killed. Watch whether the other nodes keep committing writes."
   - at: 12s
     start: down
-    say: The follower is started again. Compare its log with the leader's.
+    say: "The follower is started again. Compare its log with the leader's."
   - at: 18s
     kill: leader
     when: ready
-    say: The leader is killed. Watch the term, and who asks for votes.
+    say: "The leader is killed. Watch the term, and who asks for votes."
   - at: 26s
     start: down
-    say: The old leader is started again. Look at the role that it takes.
+    say: "The old leader is started again. Look at the role that it takes."
   - at: 32s
     isolate: leader
     when: ready
-    say: The leader is cut off from the others. Watch which side commits writes.
+    say: "The leader is cut off. Watch its log: it can't commit the writes that it still accepts."
   - at: 40s
     heal: all
-    say: The links are restored. Watch the term of the node that was cut off.
+    say: "The links are restored. Watch the old leader's log: the new leader overwrites what differs."
   - at: 46s
     kill: followers
     when: ready
-    say: Both followers are killed. Watch whether one node of three commits anything.
+    say: "All followers are killed. Watch whether the leader alone commits anything."
   - at: 54s
     start: down
-    say: Both nodes are started again. Watch for a leader, and then for the verdict.
+    say: "The followers are started again. Watch for a leader, and then for the verdict."

@@ -6,9 +6,6 @@ name: work-queue
 about: No job may be lost or done twice while nodes and workers fail and the cache is full.
 duration: 36s
 
-cluster:
-  nodes: 3
-
 load:
   clients: 2
   rate: 50/s

@@ -135,6 +135,24 @@ def test_a_scenario_without_a_size_takes_the_running_nodes():
         parse_scenario(b"steps: [{at: 1s, kill: n1}]", members=members)
 
 
+@pytest.mark.parametrize("name", shipped())
+def test_a_shipped_scenario_takes_every_cluster_that_its_steps_allow(name):
+    file = SHIPPED / f"{name}.yaml"
+    if why_temporary(scenario := read_scenario(file)):
+        return
+    least = scenario.min_nodes or 1
+
+    for size in (least - 1, least, least + 1, 9):
+        played = read_scenario(file, members=[f"n{k}" for k in range(1, size + 1)])
+        assert played.nodes == (size if size >= least else scenario.nodes)
+
+
+def test_the_smallest_cluster_is_not_larger_than_that_of_a_run():
+    assert parse_scenario(b"min_nodes: 5\nsteps: []").nodes == 5
+    with pytest.raises(BadConfiguration, match="min_nodes: must not exceed"):
+        parse_scenario(b"min_nodes: 5\ncluster: {nodes: 3}\nsteps: []")
+
+
 @pytest.mark.parametrize("caption", ["''", "x" * 201, r'"\e[2J"', r'"\x9b2J"', "[a]"])
 def test_a_caption_is_short_text(caption):
     assert planned(f"{{at: 1s, kill: n1, say: {'x' * 200}}}")

@@ -1,5 +1,7 @@
 """Captions and the output of commands, as a file has them and as a run prints them."""
 
+import json
+
 import pytest
 
 from orchestrator.errors import BadConfiguration
@@ -24,6 +26,62 @@ def test_a_caption_alone_is_a_step():
     assert (step.action, step.caption) == ("say", "Hello")
     assert "can't be undone" in refusal("steps: [{at: 1s, say: Hello, for: 1s}]")
     assert "only allowed with `link`" in refusal("steps: [{at: 1s, say: Hello, drop: 1}]")
+
+
+STYLES = [
+    "steps:\n  - {at: 1s, kill: n1, say: %s}\n",
+    "steps:\n  - {say: %s, at: 1s}\n  - {at: 2s, kill: n1}\n",
+    "steps:\n  - say: %s\n    at: 1s\n",
+]
+
+
+@pytest.mark.parametrize("style", STYLES)
+@pytest.mark.parametrize(
+    "caption",
+    [
+        "It freezes, so watch the term.",
+        "Wait, heal",
+        "Wait, then: look",
+        "Step 1: it\N{RIGHT SINGLE QUOTATION MARK}s down",
+        "Who leads now?",
+        "Node #2 freezes",
+        "#2 freezes",
+        "*Look* here",
+        "!Look",
+        "[1] Look",
+        "`kill` it",
+        "'Tis down",
+        '"Leader" is a role',
+    ],
+)
+def test_a_caption_is_read_in_full_or_quotes_are_advised(style, caption):
+    def read(text):
+        try:
+            return parse_scenario((style % text).encode()).steps[0].caption
+        except BadConfiguration as error:
+            return error.message
+
+    assert read(json.dumps(caption, ensure_ascii=False)) == caption
+    assert read(caption) == caption or "put the whole text in quotes" in read(caption)
+    assert "U+2019" not in read(caption)
+
+
+def test_comments_and_other_mistakes_are_not_blamed_on_a_caption():
+    [step] = parse_scenario(b"steps:\n  - at: 1s\n    say: Look  # a comment").steps
+
+    assert step.caption == "Look"
+    assert "quotes" not in refusal('steps:\n  - say: "Look"\n      at: 1s')
+    assert "quotes" not in refusal('steps: [{say: "Look", at: 1s, kil: n1}]')
+
+
+def test_a_long_caption_is_refused_for_its_length():
+    caption = "\N{RIGHT SINGLE QUOTATION MARK}" * 201
+
+    assert "200 printable characters, not 201" in refusal(f"steps: [{{at: 1s, say: {caption}}}]")
+
+
+def test_a_description_has_no_escape_characters():
+    assert "U+001B is not printable" in refusal('about: "\\e[2J"\nsteps: []')
 
 
 @pytest.mark.parametrize(
