@@ -36,6 +36,8 @@ class PlayState(msgspec.Struct, frozen=True, kw_only=True):
     next_step: str = ""
     """What comes next, such as ``isolate leader`` or ``undo kill n2``; empty at the end."""
     waits_for_enter: bool = False
+    leader_lost_ms: float | None = None
+    """When a step last ended a leadership, on CLOCK_MONOTONIC. A failover counts from then."""
     verdict: Literal["", "ok", "violated", "unknown"] = ""
     """Empty until the play has finished. A missed expectation counts as ``violated``."""
     sentence: str = ""

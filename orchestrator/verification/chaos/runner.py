@@ -251,7 +251,8 @@ class ScenarioRun(ABC):
             find_windows, began_ms=began_ms, ended_ms=ended_ms, unrecorded_ms=unrecorded_ms
         )
         actions = [fault for fault in faults if fault.action != CAPTION_ONLY]
-        judgement = self._judgement(verified, states, faults, heal_failure)
+        pauses_ms = load.recorder.pauses_ms if has_load else []
+        judgement = self._judgement(verified, states, faults, heal_failure).excluding(pauses_ms)
         skipped = judgement.coverage.skipped
         compared = compare(self.scenario.expect, len(elections), gap_ms, failed, skipped)
         return Results(
@@ -272,7 +273,7 @@ class ScenarioRun(ABC):
             expectations=[*compared, *self._commands.expectations],
             shortfall=load.shortfall(seconds),
             has_load=has_load,
-            unrecorded_s=sum(last - first for first, last in unrecorded_ms) / 1_000,
+            pauses_ms=pauses_ms,
         )
 
     def _judgement(

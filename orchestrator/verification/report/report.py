@@ -104,6 +104,10 @@ def page_data(run: Run) -> dict[str, Any]:
             {"from": run.since(gap.from_ms), "to": run.since(gap.to_ms), "cause": gap.cause}
             for gap in run.gaps
         ],
+        "unrecorded": [
+            {"from": run.since(from_ms), "to": run.since(to_ms)}
+            for from_ms, to_ms in run.unrecorded_ms
+        ],
         "steps": msgspec.to_builtins(run.steps),
     }
 

@@ -114,6 +114,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     skipped: Sequence[str] = ()
     """The steps of the scenario that were not executed, each with its reason."""
     gaps: Sequence[Gap] = ()
+    unrecorded_ms: Sequence[tuple[float, float]] = ()
+    """The periods in which the clients ran without being recorded."""
     longest_gap_ms: float | None = None
     expectations: Sequence[Expectation] = ()
     """A missed expectation makes the verdict red, whatever ``state`` is."""

@@ -10,6 +10,7 @@ import pytest
 from orchestrator.verification.demo.lessons.catalogue import BY_NAME
 from orchestrator.verification.demo.lessons.run import run_lesson
 from orchestrator.verification.report.report import Expectation, Fault, Gap, Run, render
+from tests.orchestrator.verification.checker.builders import op
 from tests.support.reports import run as recorded
 
 pytestmark = pytest.mark.slow
@@ -86,6 +87,14 @@ def test_the_longest_outage_has_its_label(browser, tmp_path: Path, width: int) -
 
     assert "416 ms" in labels
     assert "8 ms" not in labels
+
+
+def test_a_period_that_was_not_recorded_is_labelled(browser, tmp_path: Path) -> None:
+    shown = recorded([op("c1", "set a", 1_001, 1_002, rev=1)], unrecorded_ms=[(1_500, 2_500)])
+
+    with opened(browser, tmp_path, shown) as tab:
+        assert "not recorded" in {label["text"] for label in tab.evaluate("drawn")}
+        assert "not recorded" in tab.inner_text("#legend")
 
 
 @pytest.mark.parametrize("scheme", ["light", "dark"])

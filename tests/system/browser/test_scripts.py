@@ -427,6 +427,27 @@ def test_an_outage_is_not_called_a_failover(tab, former, verdict, sentence):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("step_ms", "took_ms"), [(4_853, 580), (2_000, 433), (5_400, 433)])
+def test_a_failover_counts_from_the_step_that_caused_it(tab, step_ms, took_ms):
+    events = [
+        {"t_ms": 1_000, "kind": "health", "verdict": "ok", "leader": "n1"},
+        {"t_ms": 4_900, "kind": "health", "verdict": "degraded", "leader": "n1"},
+        {"t_ms": 5_000.6, "kind": "health", "verdict": "no leader", "leader": None},
+        {"t_ms": 5_433.6, "kind": "election", "node": "n2", "began_ms": 5_300},
+        {"t_ms": 5_500, "kind": "members", "play": {"leader_lost_ms": step_ms}},
+    ]
+    script = """async (events) => {
+        const { Recording } = await import("./static/recording.js");
+        const { describeDuration } = await import("./static/feed.js");
+        const recording = new Recording();
+        recording.addAll(events);
+        return describeDuration(recording.feed[0], recording);
+    }"""
+
+    assert tab.evaluate(script, events).split()[:4] == ["The", "failover", "took", str(took_ms)]
+
+
+@pytest.mark.slow
 def test_a_shortened_list_keeps_its_worst_entries_in_order(tab):
     script = """async (items) => {
         const { latestAndWorst } = await import("./static/shorten.js");

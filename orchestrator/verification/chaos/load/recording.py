@@ -97,14 +97,12 @@ class HistoryRecorder:
         self.is_paused = False
 
     def note_unrecorded_write(self) -> None:
-        """Note that a write was acknowledged during a pause.
+        """Note that a write of a pause was acknowledged, perhaps after its end.
 
         Only the longest gap so far begins a new period. That keeps the worst outage of the pause.
         """
         with self._lock:
             first_ms = now_ms = time.monotonic() * 1_000
-            if not self.is_paused:
-                return
             if self.unrecorded_ms and self.unrecorded_ms[-1][0] >= self._paused_ms:
                 gap_ms = now_ms - self.unrecorded_ms[-1][1]
                 if gap_ms <= self._longest_gap_ms:

@@ -46,6 +46,7 @@ from ..load.redis_operations import PREFIX as REDIS_PREFIX
 from ..load.workload import Workload
 from ..reporting import results as files
 from ..reporting.descriptions import describe, describe_end
+from ..reporting.html_report import ends_leadership
 from ..reporting.outages import Window
 from ..reporting.printer import Printer
 from ..reporting.results import Results
@@ -210,6 +211,8 @@ class _Play(ScenarioRun):
 
     def _on_fault(self, fault: Fault) -> None:
         next_step = describe_next(find_next(self._planned, self._faults))
+        if not fault.skipped and fault.undone_ms is None and ends_leadership(fault):
+            self._publish(leader_lost_ms=fault.at_ms)
         if fault.undone_ms is not None:
             self._publish(step=describe_end(fault), next_step=next_step)
         else:

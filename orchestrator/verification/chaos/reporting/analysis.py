@@ -100,11 +100,22 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     large_transactions: int = 0
     stream_entries: int = 0
     coverage: Coverage = Coverage()
+    unrecorded_s: float = 0.0
+    """How long the load ran without being recorded, because a step waited."""
 
     @property
     def sentence(self) -> str:
-        """The verdict in words, with the number of skipped steps."""
-        return f"{self._findings()} {self.coverage.sentence}".rstrip()
+        """The verdict in words, with what it does not cover."""
+        parts = [self._findings(), self.coverage.sentence]
+        if self.unrecorded_s:
+            waits = f"{self.unrecorded_s:,.1f} s of waits"
+            parts.insert(1, f"This excludes {waits}, in which the load was not recorded.")
+        return " ".join(filter(None, parts))
+
+    def excluding(self, pauses_ms: Iterable[tuple[float, float]]) -> "Judgement":
+        """Return the judgement of a load that was not recorded in these periods."""
+        seconds = sum(end - start for start, end in pauses_ms) / 1_000
+        return msgspec.structs.replace(self, unrecorded_s=round(seconds, 3))
 
     def with_doubts(self, doubts: Sequence[str]) -> "Judgement":
         """Return the judgement after further checks could not be completed."""

@@ -54,6 +54,7 @@ def write_chaos_report(
         skipped=skipped_steps(results.faults),
         longest_gap_ms=results.longest_gap_ms if results.has_load else None,
         gaps=[Gap(from_ms, from_ms + window.ms, window.cause) for from_ms, window in gaps],
+        unrecorded_ms=results.pauses_ms,
     )
     write_report(results.folder / REPORT, run)
 
@@ -70,7 +71,7 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
                 fault.action,
                 _kind(fault),
                 is_harmless=fault.action not in FAULTS,
-                ends_leadership=_ends_leadership(fault),
+                ends_leadership=ends_leadership(fault),
                 waited_ms=fault.waited_ms,
                 waited_for=fault.waited_for,
                 starting_ms=(fault.starting_until_ms or to_ms) - to_ms,
@@ -79,7 +80,8 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
             )
 
 
-def _ends_leadership(fault: InjectedFault) -> bool:
+def ends_leadership(fault: InjectedFault) -> bool:
+    """Return whether a step removes the leader, or separates it from the majority."""
     if fault.action in {*PROCESS_FAULTS, "restart", "remove"}:
         return fault.leader in fault.targets
     return fault.action == "transfer" or fault.cuts_off_leader
@@ -107,8 +109,6 @@ def _facts(results: Results, ended_ms: float) -> list[tuple[str, str]]:
         return [("recovered after", healed), ("duration", duration)]
     if duration != (under_load := f"{results.seconds:.0f} s"):
         duration += f" ({under_load} under load)"
-    if results.unrecorded_s:
-        duration += f"; the load was not recorded for {results.unrecorded_s:,.0f} s of waits"
     return [
         ("operations", f"{results.judgement.operations:,}"),
         *([("less load than planned", results.shortfall)] if results.shortfall else []),

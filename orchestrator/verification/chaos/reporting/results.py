@@ -27,7 +27,7 @@ from ...report.report import Expectation
 from ..injection.record import Fault
 from .analysis import Judgement, describe_expectation, quote_output
 from .descriptions import describe, describe_course, describe_wait
-from .outages import Window
+from .outages import Periods, Window
 
 SCHEMA = 1
 WIDTH = 79
@@ -67,8 +67,8 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
     shortfall: str = ""
     """The rate of the load in words, if it was much lower than planned."""
     has_load: bool = True
-    unrecorded_s: float = 0.0
-    """How long the load wrote without being recorded, because a step waited for Enter."""
+    pauses_ms: Periods = ()
+    """The periods in which the load was not recorded, on CLOCK_MONOTONIC."""
 
     @property
     def missed(self) -> list[str]:
@@ -249,9 +249,8 @@ def _load_rows(results: Results, windows_max: int | None) -> list[str]:
     if results.shortfall:
         why = "each client waits for its answer, and faults or a busy host delayed them"
         rows += summary_row("load", "", f"only {results.shortfall}: {why}")
-    if results.unrecorded_s:
-        note = "of the load, during long waits for Enter"
-        rows += summary_row("not recorded", f"{results.unrecorded_s:,.1f} s", note)
+    if seconds := results.judgement.unrecorded_s:
+        rows += summary_row("not recorded", f"{seconds:,.1f} s", "of the load, during long waits")
     return rows
 
 

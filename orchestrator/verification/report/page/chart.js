@@ -193,6 +193,21 @@ function draw() {
     pen.fillText(row.label, 6, y + row.height / 2, GUTTER - 12);
     y += row.height + 4;
   }
+  if (run.unrecorded.length) paintUnrecorded(rows.find((row) => row.paint === paintRate)?.y ?? height, height);
+}
+
+/* Without operations, the charts would look as they do in an outage. */
+function paintUnrecorded(top, bottom) {
+  const label = "not recorded";
+  const room = pen.measureText(label).width;
+  for (const { from, to } of run.unrecorded) {
+    const [left, right] = [Math.max(GUTTER, x(from)), Math.min(canvas.clientWidth, x(to))];
+    if (right <= left) continue;
+    pen.fillStyle = striped("follower");
+    pen.fillRect(left, top + 14, right - left, bottom - top - 14);
+    pen.fillStyle = colour("text");
+    if (room < right - left) pen.fillText(label, (left + right - room) / 2, top + ROW.chart / 2);
+  }
 }
 
 function paintAxis(height) {

@@ -34,6 +34,7 @@ function legend() {
     ["step", "step that is no fault", run.faults.some((fault) => fault.is_harmless)],
     ["wait", "the step waited for the cluster", run.faults.some((fault) => fault.waited)],
     ["gap", "no write was acknowledged", run.gaps.length],
+    ["unrecorded", "not recorded: the load continued during a long wait", run.unrecorded.length],
   ];
   return { run: ofRun.filter(([, , has]) => has), nodes: ofNodes, clients: ofClients };
 }

@@ -13,6 +13,7 @@ const DETAILS_KEPT_MS = 10 * 60 * 1000;
 const SUMMARIES = new Set(["health", "load", "members", "history", "election", "transfer"]); // all else is a detail
 const NEAR_MS = 1500; // a sample is not needed this near to a live event of its kind
 export const VALID_MS = 5000; // the gateway repeats `health` and `load` every second
+const NOTICED_MS = 2000; // the gateway notices the loss of a leader within this time
 const DATE = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
 const LOG_ENTRIES = 12; // as many as a state has
 const CANDIDATES = new Set(["candidate", "pre_candidate"]);
@@ -31,6 +32,7 @@ export class Recording {
     this.logs = [];
     this.incidents = []; // from the log files, so they may be much older than all events
     for (const name of Object.values(LISTS)) this[name] = [];
+    this.losses = []; // when steps of plays have ended a leadership
     this.nodes = new Map();
     this.messages = new Messages();
     this.first_ms = null;
@@ -59,12 +61,20 @@ export class Recording {
     if (Object.hasOwn(LISTS_OF_NODE, kind)) insert(this.node(event.node)[LISTS_OF_NODE[kind]], event);
     if (event.last_log_index) this.extendLog(event);
     if (kind === "members") this.cluster = event.cluster;
+    if (event.play?.leader_lost_ms) this.addLoss(event.play.leader_lost_ms);
     if (event.wall_ms) this.setWallOffset(event.wall_ms - t_ms);
     if (kind === "log" || kind === "election") return; // they may be much older than all others
     // Before the first judgement, there is nothing to show.
     if (event === this.healths[0]) this.first_ms = t_ms;
     else this.first_ms ??= t_ms;
     this.last_ms = Math.max(this.last_ms ?? t_ms, t_ms);
+  }
+
+  /* The next election may have arrived first. As a new object, it is described again. */
+  addLoss(lost_ms) {
+    if (this.losses.includes(lost_ms)) return;
+    this.losses.push(lost_ms);
+    this.feed = this.feed.map((event) => (event.kind === "election" && event.t_ms >= lost_ms ? { ...event } : event));
   }
 
   /* Live events replace samples, whichever arrive first. Returns whether an event belongs into its list. */
@@ -199,7 +209,8 @@ export class Recording {
   }
 
   /* Returns the last leader before an election, whether the quorum was lost since, and when that leader was
-     lost: null if that was not recorded, or was noticed only when the election had begun. */
+     lost: null if that was not recorded, or was noticed only when the election had begun. After a step of a
+     play, it is the time of that step, from which the terminal counts too, in whole milliseconds. */
   beforeElection({ t_ms, began_ms }) {
     const periods = this.periods().filter((period) => period.from < t_ms);
     const last = periods.findLastIndex((period) => period.leader !== null);
@@ -207,7 +218,11 @@ export class Recording {
     const isKnown = last >= 0 && without.every((period, n) => period.verdict !== "unknown" && period.from === periods[last + n].to);
     const isExact = isKnown && without[0]?.from <= began_ms + 1 && !this.isSampled(without[0].from);
     const lostQuorum = without.some(({ verdict }) => ["no quorum", "down"].includes(verdict));
-    return { leader: periods[last]?.leader, lostQuorum, lost_ms: isExact ? without[0].from : null };
+    const previous = this.feed.findLast((event) => event.kind === "election" && event.t_ms < t_ms);
+    const earliest_ms = Math.max(previous?.t_ms ?? 0, (without[0]?.from ?? began_ms) - NOTICED_MS);
+    const step_ms = this.losses.findLast((at_ms) => earliest_ms <= at_ms && at_ms <= began_ms);
+    const noticed_ms = isExact ? without[0].from : null;
+    return { leader: periods[last]?.leader, lostQuorum, lost_ms: step_ms ? step_ms + (t_ms % 1) : noticed_ms };
   }
 
   /* Returns the next or previous event of the feed, seen from a time. */

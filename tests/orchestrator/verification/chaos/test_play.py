@@ -201,6 +201,8 @@ def test_a_long_wait_is_not_recorded_and_misses_no_limit(site, before_enter, mon
 
     folder = Path(result["folder"])
     assert len(result["expectations"]) == 1
+    assert "This excludes" in result["sentence"]
+    assert len(embedded((folder / "report.html").read_text())["unrecorded"]) == 1
     assert "not recorded" in (folder / "summary.md").read_text()
     assert "unrecorded" not in (folder / "history.jsonl").read_text()
 

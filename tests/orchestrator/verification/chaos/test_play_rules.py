@@ -195,6 +195,16 @@ def test_a_pause_of_the_recording_keeps_its_longest_outage_in_bounded_memory(mon
     assert longest_gap_ms([], 0, 1_000_000, recorder.unrecorded_ms) == 31_000
 
 
+def test_a_write_that_outlasts_the_pause_is_no_outage():
+    recorder = recording.HistoryRecorder()
+    recorder.pause()
+    recorder.resume()
+
+    recorder.note_unrecorded_write()
+
+    assert len(recorder.unrecorded_ms) == 1
+
+
 @pytest.mark.parametrize(("terms", "kept"), [([1] * 50, 1), (range(1_100), SPARSE_EVENTS_MAX)])
 def test_events_during_a_long_wait_are_bounded(terms, kept):
     log = EventLog()
