@@ -157,8 +157,8 @@ def why_load_does_not_fit(load: Load, needed: int, redis_url: str, status: Statu
     if load.protocol == "redis" and 0 in job_databases_of(status.settings.get("never_evict", ())):
         room = min(room, (sizes.job_bytes_max or math.inf) - (sizes.job_bytes or 0))
     if _with_headroom(needed, status) > room:
-        left = format_size(round(max(0, room)))
-        return f"{need}, but only {left} are free or can be evicted, so your writes could fail"
+        left = format_size(round(max(0, room - needed)))
+        return f"{need}, and would leave {left} free or evictable, so your writes could fail"
     return ""
 
 
