@@ -106,6 +106,10 @@ class TryAgain(OrchestratorError):  # noqa: N818 - named for the fact
     exit_code = EXIT_TRY_AGAIN
 
 
+class NoMajority(TryAgain, NoQuorum):
+    """No leader can be elected until a fault is undone."""
+
+
 class Unfinished(TryAgain):
     """Processes or members were changed, or may have been, but the operation is not complete."""
 

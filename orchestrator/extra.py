@@ -3,7 +3,9 @@
 from importlib.util import find_spec
 from typing import ClassVar
 
-from .errors import EXIT_UNAVAILABLE, OrchestratorError
+from raftcache.common.system.cluster_support import CAN_RUN_CLUSTER
+
+from .errors import EXIT_UNAVAILABLE, OrchestratorError, UnsupportedSystem
 
 MODULES = ("aiohttp", "prometheus_client", "psutil", "sortedcontainers", "supervisor", "yaml")
 
@@ -30,3 +32,13 @@ def require_extra() -> None:
     for module in MODULES:
         if find_spec(module) is None:
             raise MissingPackage(module)
+
+
+def require_for_import(name: str) -> None:
+    """Raise ImportError with advice if no cluster can run here."""
+    try:
+        if not CAN_RUN_CLUSTER:
+            raise UnsupportedSystem
+        require_extra()
+    except OrchestratorError as error:
+        raise ImportError(f"{name}: {error.message}: {error.hint}") from None

@@ -84,6 +84,19 @@ def test_the_tests_of_a_page_pass_with_the_wheel(path: str, complete: Path, tmp_
     assert f"{page.count('def test_')} passed" in done.stdout
 
 
+def test_the_failover_example_runs_with_the_wheel(complete: Path, tmp_path: Path) -> None:
+    done = run(complete, "-W", "error", str(ROOT / "docs/examples/failover.py"), cwd=tmp_path)
+
+    assert (done.returncode, done.stderr) == (0, "")
+    assert "read back: hello" in done.stdout
+
+
+def test_without_the_extra_a_script_is_told_what_to_install(fresh: Path, tmp_path: Path) -> None:
+    done = run(fresh, "-c", "from raftcache_orchestrator import Cluster", cwd=tmp_path)
+
+    assert done.stderr.endswith("which is not installed: pip install 'raftcache[cluster]'\n")
+
+
 SUITE = """
 import pytest
 from raftcache.client import Client

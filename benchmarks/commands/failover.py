@@ -77,7 +77,7 @@ def fail(cluster: Cluster, fault: str) -> tuple[float, float, float]:
     time.sleep(SETTLE_SECONDS)
     at_ms = time.monotonic() * 1_000
     if fault == "isolate":
-        at_ms = cluster.isolate(leader.name, wait=False).failover.at_ms
+        at_ms = cluster.isolate(leader.name, wait=False).at_ms
     else:
         os.kill(leader.pid, signal.SIGKILL if fault == "kill" else signal.SIGSTOP)
     try:

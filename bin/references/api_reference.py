@@ -9,17 +9,19 @@ from functools import cache
 from itertools import pairwise
 from typing import Any, NamedTuple, get_overloads
 
+import raftcache_orchestrator
 from raftcache import client
 from raftcache.client import recipes
 from raftcache.client.requests import records, value_codecs
 
-MODULES = (client, recipes)
+MODULES = (client, recipes, raftcache_orchestrator)
 COLUMNS = 100
 
-_SOURCE = client.__path__[0].removesuffix("client")
+_SOURCE = (client.__path__[0].removesuffix("client"), *raftcache_orchestrator.__path__)
+_PACKAGES = ("raftcache.", "orchestrator.")
 _OPERATORS = {"__contains__", "__getitem__", "__setitem__", "__delitem__", "__iter__", "__len__"}
 _RETURNED = {
-    *("Deferred", "FailedJob", "Held", "Session"),
+    *("Cluster", "Deferred", "FailedJob", "Held", "Session"),
     *(
         f"{kind}{name}"
         for kind in ("", "Async")
@@ -28,10 +30,13 @@ _RETURNED = {
 }
 """Classes whose objects are returned by methods, and not created by programs."""
 _SHOWN = {
+    "ClusterView": ["leader", "term", "quorum", "ready", "running"],
     "Held": ["name", "fence", "remaining", "at_risk", "lost", "check"],
     "Session": ["id", "ttl_ms", "ended"],
 }
-"""The other members of these classes are for the client itself, as is ``fields`` of operations."""
+"""The other members of these classes are internal."""
+_INTERNAL = {"Cluster": {"client_endpoints", "options", "paths", "state"}}
+"""These members are internal too, as is ``fields`` of operations."""
 _SAME_METHODS = {"NearCache": "Client", "Election": "Lock", "Semaphore": "Lock"}
 """Classes that share methods with another one, under which these are described."""
 _SECTIONS = ("Args:", "Attributes:", "Raises:", "Returns:")
@@ -76,7 +81,7 @@ def _describe(name: str, value: Any) -> list[str]:
     if getattr(value, "__name__", None) != name:
         return _constant(name)
     if inspect.isfunction(value):
-        method = _method(value)
+        method = _method(inspect.unwrap(value))
         return [_code(method.declaration), _markdown(method.doc)]
     members = _members(value)
     created = members.pop("__init__", None)
@@ -162,7 +167,7 @@ def _members(kind: type) -> dict[str, Member]:
     }
     found: dict[str, Member] = {}
     for base in reversed(kind.__mro__):
-        if base not in documented and base.__module__.startswith("raftcache."):
+        if base not in documented and base.__module__.startswith(_PACKAGES):
             for variable, written in _type_arguments(base):
                 for name, member in found.items():
                     declaration = re.sub(rf"\b{variable}\b", written, member.declaration)
@@ -174,7 +179,8 @@ def _members(kind: type) -> dict[str, Member]:
         found.pop("__init__", None)
     special = {"__init__", *_OPERATORS}
     names = [name for name in found if name[0] != "_" or name in special]
-    return {name: found[name] for name in _SHOWN.get(kind.__name__, names) if name != "fields"}
+    internal = _INTERNAL.get(kind.__name__, {"fields"})
+    return {name: found[name] for name in _SHOWN.get(kind.__name__, names) if name not in internal}
 
 
 def _type_arguments(kind: type) -> Iterator[tuple[str, str]]:
@@ -259,6 +265,8 @@ def _signature(function: Any) -> str:
             parameters.append(f"{stars}{name}: {_unquoted(written[name])}{default}")
     begin = f"{'async ' * isinstance(node, ast.AsyncFunctionDef)}{node.name}("
     end = ")" if node.name == "__init__" else f") -> {_unquoted(node.returns)}"
+    if "contextmanager" in map(ast.unparse, node.decorator_list):
+        end = end.replace("Iterator", "AbstractContextManager")
     if len(line := f"{begin}{', '.join(parameters)}{end}") <= COLUMNS:
         return line
     return "\n".join([begin, *(f"    {parameter}," for parameter in parameters), end])

@@ -14,8 +14,8 @@ import sys
 import tempfile
 import time
 import zlib
-from collections.abc import Callable
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Self
 
@@ -32,11 +32,12 @@ from ..errors import (
     OrchestratorError,
     PortInUse,
     RefusedToStart,
+    UsageError,
 )
 from .cluster import Cluster
 from .config import FILE_NAME, FILE_VARIABLE
 from .config.cluster_file import parse_spec, read_spec
-from .config.spec import PORT_BAND, REDIS_OFFSET
+from .config.spec import NODES_MAX, PORT_BAND, REDIS_OFFSET
 from .folder.state import first_nodes, load, locked, port_offsets, save
 from .lifecycle.cleanup import CleanupStack
 from .lifecycle.stop import stop_cluster
@@ -236,6 +237,20 @@ class TemporaryCluster(CleanupStack):
 
     def _first_nodes(self, count: int) -> list[NodeRecord]:
         return first_nodes(self._claim.host, self._claim.base, count)
+
+
+@contextmanager
+def temporary_cluster(nodes: int = NODES) -> Iterator[Cluster]:
+    """Start an empty :class:`Cluster` on free ports, for a ``with`` block.
+
+    Leaving the block closes its clients, stops its nodes and deletes its data. If the script is
+    killed, a second process does that.
+    """
+    if type(nodes) is not int or not 1 <= nodes <= NODES_MAX:
+        raise UsageError(f"nodes={nodes!r}: expected a number from 1 to {NODES_MAX}")
+    with TemporaryCluster(nodes, signals=False) as site, site.cluster as cluster:
+        site.up()
+        yield cluster
 
 
 def with_job_database(shape: str) -> str:

@@ -120,8 +120,9 @@ def raft_cluster_session(
 ) -> Iterator[RaftCluster]:
     """A real cluster for all tests. Data and faults remain from test to test."""
     shape = _default(pytestconfig)
-    with _started(lambda: _raft_cluster_pool.make(shape)) as cluster:
-        yield cluster
+    cluster = _started(lambda: _raft_cluster_pool.make(shape))
+    yield cluster
+    _raft_cluster_pool.stop(cluster)
 
 
 @pytest.fixture(scope="session")
@@ -135,7 +136,9 @@ def raft_cluster_factory(
             shape = read_shape(_default(pytestconfig), (), options)
         except UsageError as error:
             pytest.fail(f"raft_cluster_factory {error.message}", pytrace=False)
-        return _started(lambda: _raft_cluster_pool.make(shape))
+        cluster = _started(lambda: _raft_cluster_pool.make(shape))
+        cluster.closes_with(lambda: _raft_cluster_pool.stop(cluster))
+        return cluster
 
     return make
 

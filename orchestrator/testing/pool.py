@@ -123,12 +123,12 @@ class Pool:
         cluster.close_clients()
         self._current.end(cluster)
         if shape.fresh or shape in self._idle:
-            cluster.close()
+            self.stop(cluster)
             return
         try:
             cluster.reset()
         except (OrchestratorError, RequestError, OSError):
-            cluster.close()
+            self.stop(cluster)
             return
         self._idle[shape] = cluster
         self.stop_idle(kept=IDLE_MAX)
@@ -136,10 +136,10 @@ class Pool:
     def stop_idle(self, *, kept: int = 0) -> None:
         """Stop the clusters that no test uses, except the ``kept`` most recently used ones."""
         while len(self._idle) > kept:
-            self._idle.pop(next(iter(self._idle))).close()
+            self.stop(self._idle.pop(next(iter(self._idle))))
 
     def make(self, shape: Shape) -> RaftCluster:
-        """Start a cluster. It runs until it or the pool is closed.
+        """Start a cluster. It runs until :meth:`stop` or :meth:`close`.
 
         Raises:
             OrchestratorError: the cluster could not be started. Nothing is left of it.
@@ -156,11 +156,12 @@ class Pool:
             raise
         cluster = RaftCluster(site, self._evidence)
         self._living[cluster] = site
-        cluster.closes_with(lambda: self._end(cluster))
         self._current.begin(cluster)
         return cluster
 
-    def _end(self, cluster: RaftCluster) -> None:
+    def stop(self, cluster: RaftCluster) -> None:
+        """Close the clients of a cluster, and stop it."""
+        cluster.close_clients()
         site = self._living.pop(cluster, None)
         if site is None:
             return  # closing twice is harmless
@@ -179,7 +180,7 @@ class Pool:
         failure: BaseException | None = None
         for cluster in list(self._living):
             try:
-                cluster.close()
+                self.stop(cluster)
             except OrchestratorError as error:
                 failure = failure or error
         if failure is not None:

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.processes
 SHOWN = "tcp://127.0.0.1:7401,tcp://127.0.0.1:7402,tcp://127.0.0.1:7403"
 
 
-@pytest.mark.parametrize("name", ["client.md", "queue.md", "web-services.md"])
+@pytest.mark.parametrize("name", ["client.md", "queue.md", "web-services.md", "failover-demo.md"])
 def test_the_programs_of_a_page_run(name: str, raft_cluster: RaftCluster, tmp_path: Path) -> None:
     shown = programs(ROOT / "docs/guides" / name)
     file = tmp_path / "page.py"

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+import raftcache_orchestrator
 from bin.references import sentinel_chart
 from bin.references.generate import DOCS, PAGES, fill
 from orchestrator.cli import dispatch
@@ -60,6 +61,7 @@ def test_api_reference_has_every_public_name_and_method() -> None:
     assert set(re.findall(r"^### (\w+)$", page, re.MULTILINE)) == {
         *client.__all__,
         *recipes.__all__,
+        *raftcache_orchestrator.__all__,
     }
     assert [name for name in methods if f"#### `Client.{name}`" not in page] == []
 

@@ -48,7 +48,7 @@ def instance_of(kind: type) -> Any:
         return kind("it failed", **dict.fromkeys(named, 1))
     if kind is client.Codec:
         return kind(str.encode, bytes.decode)
-    if issubclass(kind, msgspec.Struct):
+    if issubclass(kind, msgspec.Struct) and kind.__module__.startswith("raftcache."):
         return kind(*range(1, len(kind.__struct_fields__) + 1))
     if kind is client.State:
         return next(iter(kind))

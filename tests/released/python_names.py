@@ -12,6 +12,7 @@ MODULES = [
     "raftcache.client.recipes",
     "raftcache.errors",
     "orchestrator.testing",
+    "raftcache_orchestrator",
     "raftcache.integrations.django",
     "raftcache.integrations.flask_caching",
 ]

@@ -74,8 +74,9 @@ def fill(cluster: Cluster, given: argparse.Namespace) -> None:
 def measure_start(cluster: Cluster, title: str) -> None:
     """Start the nodes that are down; print the time, and the mean CPU time of these nodes."""
     began = time.monotonic()
-    names, view = cluster.start()
+    names = cluster.start()
     seconds = time.monotonic() - began
+    view = cluster.status()
     cpu = mean(sum(psutil.Process(view.node(name).pid).cpu_times()[:2]) for name in names)
     print(f"{title}: {seconds:.1f} s, CPU time {cpu:.2f} s", flush=True)
 

@@ -14,7 +14,7 @@ from itertools import chain, count
 from pathlib import Path
 from typing import Final
 
-IS_INSTALLED: Final = (Path(__file__).parents[3] / "raftcache_orchestrator").is_dir()
+IS_INSTALLED: Final = (Path(__file__).parents[3] / "raftcache_orchestrator" / "cli").is_dir()
 
 PROGRAM_NAME: Final = "raftcache" if IS_INSTALLED else "bin/cluster"
 """For help pages, for files, and for commands that do not act on the present cluster."""

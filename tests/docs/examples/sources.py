@@ -18,5 +18,6 @@ def commands(name: str) -> list[str]:
     """Return the commands with which a program begins, without `bin/cluster up`."""
     page = (ROOT / "docs/examples" / name).read_text(encoding="utf-8").split('"""')[1]
     lines = [line.strip() for line in page.splitlines() if line.startswith("    ")]
-    assert lines.pop(0) == "bin/cluster up"
+    if name != "failover.py":  # It starts a cluster of its own.
+        assert lines.pop(0) == "bin/cluster up"
     return lines

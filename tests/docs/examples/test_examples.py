@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 
 import pytest
@@ -44,6 +45,20 @@ def test_the_commands_at_the_top_of_an_example_run_as_they_are_written(
 
     assert done.returncode == 0, done.stderr
     assert done.stdout.splitlines()[-1] == last_line
+
+
+def test_the_failover_example_runs_and_leaves_nothing(tmp_path) -> None:
+    [command] = commands("failover.py")
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    environment.pop("PYTHONPATH", None)
+
+    done = subprocess.run(
+        command.split(), cwd=ROOT, env=environment, capture_output=True, text=True, check=False
+    )
+
+    assert (done.returncode, done.stderr) == (0, "")
+    assert re.search(r"killed (n.); n. leads.*\nread back: hello\nrestarted \1,", done.stdout)
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_all_examples_are_started_with_the_python_of_the_project() -> None:

@@ -95,7 +95,6 @@ PLACES = [
         "The cluster or the folder is temporary, and the command has created it.",
         {
             "orchestrator/hosting/temporary": 5,
-            "orchestrator/testing/cluster": 1,
             "orchestrator/verification/bench/measure": 1,
             "orchestrator/verification/bench/profiling": 2,
             "orchestrator/verification/chaos/injection/file_damage": 2,

@@ -7,29 +7,33 @@ from typing import Any, cast
 import pytest
 
 from orchestrator.errors import OrchestratorError, UsageError
+from orchestrator.hosting.lifecycle import process_control
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.testing import RaftCluster, RecordingClient
 from orchestrator.testing.recording import Recording
 
 
-def cluster_of(folder: Path, **cluster: Any) -> RaftCluster:
+def cluster_of(folder: Path, **methods: Any) -> RaftCluster:
     """Return a `RaftCluster` without processes."""
     paths = SimpleNamespace(log=lambda name: folder / f"{name}.log")
-    inner = SimpleNamespace(paths=paths, **cluster)
     endpoints = {"n1": "tcp://127.0.0.1:7401"}
+    inner = SimpleNamespace(paths=paths, options={})
     site = SimpleNamespace(cluster=inner, folder=folder, endpoints=endpoints)
-    return RaftCluster(cast("TemporaryCluster", site), folder)
+    cluster = RaftCluster(cast("TemporaryCluster", site), folder)
+    vars(cluster).update(methods)
+    return cluster
 
 
-def test_error_message_includes_its_hint(tmp_path: Path) -> None:
+def test_error_is_shown_with_its_hint(tmp_path: Path, monkeypatch) -> None:
 
-    def kill(*_: str) -> None:
+    def kill(*_: str, wait: bool) -> None:
         raise UsageError("no node is called 'n9'", hint="there are n1, n2")
 
-    cluster = cluster_of(tmp_path, kill=kill)
+    monkeypatch.setattr(process_control, "kill", kill)
 
-    with pytest.raises(UsageError, match="no node is called 'n9': there are n1, n2") as caught:
-        cluster.kill("n9")
+    with pytest.raises(UsageError) as caught:
+        cluster_of(tmp_path).kill("n9")
+    assert caught.exconly().endswith("no node is called 'n9'\nthere are n1, n2")
     assert caught.value.__suppress_context__
     assert caught.traceback[-1].ishidden(caught)
 

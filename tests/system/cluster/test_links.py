@@ -44,8 +44,8 @@ def new_leader(cluster: Cluster, old: str) -> str:
 
 def heal(cluster: Cluster) -> None:
     """Heal all links, and check that all nodes have the same data."""
-    healed = cluster.heal()
-    assert not healed.left
+    cluster.heal()
+    assert not cluster.faults()
     nodes = cluster.wait("ready", seconds=BOUND_S).nodes
     index = max(int(node.commit or 0) for node in nodes)
     found = {node.name: ask(cluster, node.name, op="hash", at=index)["digest"] for node in nodes}

@@ -27,6 +27,7 @@ from ....hosting.config.spec import GATEWAY
 from ....hosting.folder.authentication import owner_key_file
 from ....hosting.folder.logs import CrashFollower, last_lines
 from ....hosting.folder.state import ClusterState
+from ....hosting.lifecycle import process_control
 from ....hosting.membership.commands import begin
 from ....hosting.supervision.gateway import problem_of, read_status
 from ...console import ROLE_COLOURS
@@ -160,7 +161,7 @@ class Monitor:
         cluster = self._cluster
         actions: dict[str, tuple[str, Callable[[], object]]] = {
             "k": (f"kill {name}", lambda: cluster.kill(name)),
-            "s": (f"start {name}", lambda: cluster.start(name)),
+            "s": (f"start {name}", lambda: process_control.start(cluster.paths, [name])),
             "p": (f"pause {name}", lambda: cluster.pause(name)),
             "r": (f"resume {name}", lambda: cluster.resume(name)),
             "i": (f"isolate {name}", lambda: cluster.isolate(name)),

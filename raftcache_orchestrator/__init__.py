@@ -1,0 +1,12 @@
+"""Gives ``orchestrator`` in a clone the name that it has in a wheel, which omits this folder."""
+
+import sys
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from orchestrator import *  # noqa: F403 - its `__all__`
+else:
+    # `__path__`: this folder may hide an installed package, whose entry points name submodules.
+    from orchestrator import __all__, __getattr__, __path__, errors  # noqa: F401
+
+    sys.modules[f"{__name__}.errors"] = errors  # so that each error is one class under both names

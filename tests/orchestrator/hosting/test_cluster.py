@@ -1,0 +1,183 @@
+"""The public `Cluster`, as a script uses it."""
+
+import inspect
+import subprocess
+import sys
+from functools import partial
+
+import pytest
+
+import raftcache_orchestrator
+from orchestrator import errors
+from orchestrator.cli.dispatch import build_parser, find_command
+from orchestrator.cli.registry import GROUPS
+from orchestrator.hosting.lifecycle import link_control
+from orchestrator.testing import RaftCluster
+from raftcache.protocol.fault_rules import FaultRule
+from raftcache_orchestrator import Cluster, Failover, NoCluster, UsageError, temporary_cluster
+from tests.support.paths import ROOT
+from tests.support.waiting import BOUND_S
+
+pytest_plugins = ["orchestrator.testing"]
+
+VERBS = [*GROUPS["fault injection"], *GROUPS["processes"]]
+FAULTS = {
+    "kill": (lambda cluster: cluster.kill("leader"), "start"),
+    "stop": (lambda cluster: cluster.stop("leader"), "restart"),
+    "pause": (lambda cluster: cluster.pause("leader"), "resume"),
+    "partition": (lambda cluster: cluster.partition("leader|followers"), "heal"),
+    "isolate": (lambda cluster: cluster.isolate("leader"), "heal"),
+    "link": (lambda cluster: cluster.link("leader", "followers", drop=1), "heal"),
+}
+"""Each fault, as a call that replaces the leader, with a method that undoes it."""
+PARAMETERS = {"no_wait": "wait", "only_in": "inward", "only_out": "outward", "ends": "first"}
+"""The options of commands whose parameters have other names."""
+
+
+@pytest.fixture
+def cluster(raft_cluster):
+    with Cluster.at(raft_cluster.folder / "cluster.yaml") as found:
+        yield found
+
+
+@pytest.fixture
+def stopped(tmp_path):
+    """A cluster that was never started."""
+    (tmp_path / "cluster.yaml").write_text("nodes: 1\n")
+    return Cluster.at(tmp_path / "cluster.yaml")
+
+
+@pytest.mark.completeness
+def test_every_command_for_faults_is_tested():
+    assert {"faults", *FAULTS, *(undo for _, undo in FAULTS.values())} == set(VERBS)
+
+
+@pytest.mark.completeness
+@pytest.mark.parametrize("verb", VERBS)
+def test_every_option_of_a_fault_is_a_parameter(verb):
+    """A script does its own timing, so it needs neither ``--for`` nor ``heal --no-wait``."""
+
+    def options_of(verb):
+        return {action.dest for action in build_parser(verb, find_command(verb))._actions}
+
+    options = options_of(verb) - options_of("faults") - {"duration"}
+    if verb not in FAULTS:
+        options -= {"no_wait"}
+    parameters = inspect.signature(getattr(Cluster, verb)).parameters
+
+    assert {PARAMETERS.get(name, name) for name in options} <= set(parameters)
+    assert getattr(RaftCluster, verb) is getattr(Cluster, verb)
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("verb", FAULTS)
+def test_a_fault_replaces_the_leader_and_is_undone(verb, cluster):
+    inject, undo = FAULTS[verb]
+    cache = cluster.client(timeout=BOUND_S, codec="str")
+    cache.set("fault", verb)
+
+    failover = inject(cluster)
+
+    assert isinstance(failover, Failover)
+    assert failover.leader in set(cluster.nodes) - set(failover.nodes)
+    assert len(failover.nodes) == 1
+    assert bool(cluster.faults()) == (undo == "heal")
+    assert cache.get("fault") == verb
+    assert getattr(cluster, undo)(*failover.nodes) == (None if undo == "heal" else failover.nodes)
+    assert cluster.wait("ready").ready
+    assert cluster.faults() == []
+
+
+@pytest.mark.processes
+def test_a_failover_names_a_leader_that_is_elected_late(cluster, monkeypatch):
+    inject = link_control.inject
+    monkeypatch.setattr(link_control, "inject", lambda *given, **_: inject(*given, wait=False))
+
+    failover = cluster.isolate("leader")
+
+    assert failover.changed
+    assert failover.after_ms > 0
+
+
+@pytest.mark.processes
+def test_link_takes_its_values_as_keywords_or_as_a_rule(cluster):
+    link = partial(cluster.link, "n1", "n2", one_way=True, wait=False)
+    link(delay_ms=2, types=["appendentries"])
+    [fault] = cluster.faults()
+    cluster.heal()
+
+    link(FaultRule(peer="", direction="out", delay_ms=2, types=("AppendEntries",)))
+
+    assert cluster.faults() == [fault]
+    assert "AppendEntries" in fault
+
+
+@pytest.mark.processes
+def test_leaving_a_block_keeps_a_cluster_that_it_did_not_create(cluster, raft_cluster):
+    for borrowed in (cluster, raft_cluster.cluster, raft_cluster):
+        with borrowed:
+            cache = borrowed.client(timeout=BOUND_S)
+            cache.incr("blocks")
+        with pytest.raises(ValueError, match="closed"):
+            cache.get("blocks")
+
+    assert raft_cluster.client(timeout=BOUND_S).get("blocks") == b"3"
+    assert (cluster.nodes, cluster.endpoints) == (raft_cluster.nodes, raft_cluster.endpoints)
+
+
+@pytest.mark.processes
+def test_a_temporary_cluster_ends_only_with_its_own_block(monkeypatch):
+    monkeypatch.setenv("RAFTCACHE_KEY", "/the/credential/of/another/cluster")
+
+    def script():
+        with temporary_cluster(nodes=1) as cluster:
+            folders.append(cluster.paths.state.parent)
+            with cluster:
+                cluster.client(timeout=BOUND_S).set("key", "kept")
+            raise KeyError(cluster.client(timeout=BOUND_S).get("key"))
+
+    folders = []
+    with pytest.raises(KeyError, match="kept"):
+        script()
+    assert not folders[0].exists()
+
+
+def test_a_cluster_that_does_not_run_says_how_to_start_it(stopped):
+    for call in (stopped.client, stopped.wait_ready, stopped.kill_leader, lambda: stopped.leader):
+        with pytest.raises(NoCluster) as caught:
+            call()
+        assert f"--file {stopped.paths.file} up" in caught.exconly()
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda cluster: cluster.wait("elected"), "leader, ready, caught-up"),
+        (lambda cluster: cluster.kill(["n1", "n2"]), r"kill\('n1', 'n2'\)"),
+        (lambda cluster: cluster.isolate("n1", inward=False, outward=False), "no link"),
+        (lambda cluster: cluster.link("n1", "n2"), "which fault"),
+        (lambda cluster: cluster.link("n1", "n2", drop=10), "<= 1.0 - at `drop`"),
+        (lambda cluster: cluster.link("n1", "n2", drop=1, types=["Vote"]), "RequestVote"),
+        (lambda _: temporary_cluster(nodes=0).__enter__(), "from 1 to 25"),
+        (lambda _: temporary_cluster(nodes="3").__enter__(), "from 1 to 25"),
+    ],
+)
+def test_invalid_arguments_are_refused(call, message, stopped):
+    with pytest.raises(UsageError, match=message):
+        call(stopped)
+
+
+def test_a_clone_has_the_same_errors_under_both_names():
+    public = {
+        name: getattr(raftcache_orchestrator, name) for name in raftcache_orchestrator.__all__
+    }
+
+    assert public["Cluster"] is RaftCluster.__base__
+    assert public["TryAgain"] is errors.TryAgain
+
+
+@pytest.mark.processes
+def test_importing_the_package_does_not_import_the_cluster():
+    program = "import sys, raftcache_orchestrator; sys.exit('zmq' in sys.modules)"
+
+    subprocess.run([sys.executable, "-c", program], cwd=ROOT, check=True)
