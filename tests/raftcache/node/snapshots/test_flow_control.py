@@ -251,7 +251,8 @@ def test_node_whose_disk_is_filled_by_others_frees_old_files_and_continues() -> 
 
     cluster.run_ms(2_000)
 
-    assert writer.write(60) == {"ok"}
+    for _ in range(60):  # Failed writes take long, so the first of them ends the test.
+        assert writer.write(1) == {"ok"}
 
 
 def test_older_snapshot_is_not_removed_for_space_if_the_newest_is_damaged() -> None:
