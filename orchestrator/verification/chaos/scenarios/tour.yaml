@@ -5,8 +5,11 @@ about: "Four failures under load: a follower, the leader, the network, and the m
 duration: 62s
 min_nodes: 3
 load:
-  clients: 8  # Each leaves at most one write with the isolated leader, and some only read.
+  # A client's first request to the isolated leader blocks. So many clients mostly write, and the
+  # leader gets entries that are overwritten.
+  clients: 8
   rate: 100/s
+  mix: {get: 1, set: 2, incr: 1}
 steps:
   - at: 5s
     kill: one-follower
