@@ -122,6 +122,18 @@ def test_nothing_is_covered_where_a_layout_is_narrowest(viewer: LivePage, tmp_pa
             assert viewer.tab.evaluate(COVERED) == [], (width, name)
 
 
+def test_all_badges_fit_beside_the_verdict_on_a_phone(viewer: LivePage) -> None:
+    viewer.tab.set_viewport_size({"width": 360, "height": 800})
+    with_all_badges = f"""() => {{
+        for (const badge of document.querySelectorAll("#badges > *")) {{
+            Object.assign(badge, {{ hidden: false, textContent: "12 failed jobs" }});
+        }}
+        return ({COVERED})();
+    }}"""
+
+    assert viewer.tab.evaluate(with_all_badges) == []
+
+
 def test_cluster_and_all_controls_are_visible_at_1440_by_900(
     viewer: LivePage, tmp_path: Path
 ) -> None:
