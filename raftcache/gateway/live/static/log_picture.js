@@ -5,7 +5,7 @@ import { byId, set, shape, write } from "./dom.js";
 import { chooseColumns, divergenceOf, newestOf, termAt } from "./log_divergence.js";
 
 const CELL = 23;
-const [ROW_MIN, ROW_MAX] = [17, 56];
+const [ROW_MIN, ROW_MAX] = [15, 56];
 const CELL_HEIGHT_MAX = 36;
 const LABEL = 46;
 const TOP = 16;
@@ -105,8 +105,9 @@ function drawEntry(row, { index, term, kind, isCommitted, isConflict }, x, y, he
   const state = isConflict ? "conflicts with the newest log" : isCommitted ? "committed" : "not yet committed";
   const title = `${row.id}, entry ${index}: ${[`term ${term ?? "unknown"}`, kind, state].filter(Boolean).join(", ")}`;
   const classes = ["entry", `term-${term ? term % TERM_COLOURS : "unknown"}`, isCommitted ? "committed" : "open", isConflict && "conflict", !row.isUp && "off"];
+  const inset = height < 20 ? 1 : 2;
   return shape("g", { class: classes.filter(Boolean).join(" ") },
     shape("title", {}, title),
-    shape("rect", { x, y: y + 2, width: CELL - 2, height: height - 4, rx: 4 }),
+    shape("rect", { x, y: y + inset, width: CELL - 2, height: height - 2 * inset, rx: 4 }),
     shape("text", { x: x + (CELL - 2) / 2, y: y + height / 2 }, term >= 100 ? `'${String(term).slice(-2)}` : String(term ?? "?")));
 }
