@@ -8,6 +8,7 @@ import pytest
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.snapshots.when_due import LOAD_WINDOW_MS
 from raftcache.node.turn_budget import APPLY_MS, APPLY_STEPS, Budget
+from raftcache.store import machine
 from tests.support.simulated_nodes import (
     SNAPPY,
     caught_up,
@@ -275,3 +276,15 @@ def test_a_snapshot_stays_worthwhile_until_it_is_stored() -> None:
     assert cluster.published[node, "snapshot_started"] == 1
 
     assert ask_if_worthwhile(cluster, node)["error"] == "timeout"
+
+
+def test_no_snapshot_copies_many_keys_that_are_being_expired(monkeypatch) -> None:
+    monkeypatch.setattr(machine, "EXPIRED_MAX", 1)
+    cluster, node, _ = ready(profile=ALONE)
+    ops = [{"op": "set", "key": b"%d" % key, "value": b"", "ttl_ms": 60_000} for key in range(200)]
+    assert cluster.ask(node, "batch", ops=ops)["ok"]
+
+    cluster.sleep(3_600_000)
+    cluster.run_until(lambda: cluster.published[node, "snapshot_started"])
+
+    assert cluster.process(node).server.store.key_count == 0
