@@ -17,6 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftcache.common.process.progress import ITEMS_PER_REPORT, report_progress
 from raftcache.store.model.records import NEVER, Packed, header_of, with_entry
 
 from .containers import ShardedDict
@@ -132,12 +133,16 @@ class DeadlineIndex:
     def take_due(self, time_ms: int, count_max: int) -> list[bytes]:
         """Remove the first entries of keys with a deadline up to ``time_ms``; return the keys."""
         keys: list[bytes] = []
+        reported = 0
         while (run_id := self._find_due(time_ms)) is not None and len(keys) < count_max:
             keys.append(self._pop(run_id, 0))
             run = self._runs.get(run_id)
             heads = self._heads
             if run is not None and (len(heads) == 1 or run.times_ms[0] <= heads[1][0]):
                 keys += self._take_following(run_id, time_ms, count_max - len(keys))
+            if len(keys) > reported + ITEMS_PER_REPORT:
+                reported = len(keys)
+                report_progress()
         return keys
 
     def prepare(self, time_ms: int) -> bool:

@@ -71,6 +71,25 @@ def test_a_busy_leader_is_not_replaced(request_):
     assert (cluster.elect(), elections(cluster)) == (leader, before)
 
 
+def test_a_leader_that_expires_many_keys_at_once_is_not_replaced():
+    cluster, leader, _ = ready()
+    keys = [b"%d" % number for number in range(COUNT)]
+    # Their deadlines alternate between runs of the index, which is the slowest case.
+    ops = [
+        {"op": "set", "key": key, "value": b"", "ttl_ms": 60_000 + number % 256}
+        for number, key in enumerate(keys)
+    ]
+    assert cluster.ask(leader, "batch", ops=ops)["ok"]
+    before, store = elections(cluster), cluster.process(leader).server.store
+
+    with slowed(cluster, leader) as steps:
+        cluster.sleep(3_600_000)
+        cluster.run_until(lambda: store.key_count == 0)
+
+    assert len(steps) >= 50, "finding the keys, and removing them from two containers"
+    assert (cluster.elect(), elections(cluster)) == (leader, before)
+
+
 def test_a_leader_keeps_its_quorum_while_a_follower_applies_a_long_entry():
     cluster, leader, (follower, other) = ready()
     cluster.kill(other)
