@@ -71,9 +71,9 @@ def admit(
     warnings += unchecked
     reason = why_temporary(scenario)
     if not reason and scenario.nodes != len(state.nodes):
-        reason = (
-            f"it is for {counted(scenario.nodes, 'node')}, but this cluster has {len(state.nodes)}"
-        )
+        least = scenario.min_nodes
+        sizes = f"{least} or more nodes" if least else counted(scenario.nodes, "node")
+        reason = f"it is for {sizes}, but this cluster has {len(state.nodes)}"
     if not reason and state.durability == MEMORY:
         spare = view.answering - view.quorum
         reason = why_memory_is_lost(

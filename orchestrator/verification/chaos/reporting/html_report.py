@@ -70,7 +70,7 @@ def faults_of_report(faults: Iterable[InjectedFault], ended_ms: float) -> Iterab
                 describe(fault),
                 fault.action,
                 _kind(fault),
-                is_harmless=fault.action not in FAULTS,
+                is_harmless=fault.action not in FAULTS or fault.is_redundant,
                 ends_leadership=ends_leadership(fault),
                 waited_ms=fault.waited_ms,
                 waited_for=fault.waited_for,

@@ -10,6 +10,7 @@ import textwrap
 import time
 import unicodedata
 from collections.abc import Sequence
+from itertools import filterfalse
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +26,7 @@ from ....hosting.folder.paths import Paths
 from ...checker.summary import Writes
 from ...report.report import Expectation
 from ..injection.record import Fault
+from ..injection.step_commands import is_success
 from .analysis import Judgement, describe_expectation, quote_output
 from .descriptions import describe, describe_course, describe_wait
 from .outages import Periods, Window
@@ -303,7 +305,7 @@ def _summary(results: Results, command: str) -> list[str]:
         "",
         f"**{results.judgement.sentence}**",
         "",
-        *map(_paragraph, results.expectations),
+        *map(_paragraph, filterfalse(is_success, results.expectations)),
         "```text",
         *summary_rows(results),
         "```",
