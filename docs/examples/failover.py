@@ -2,7 +2,7 @@
 
     .venv/bin/python docs/examples/failover.py
 
-`Cluster.at()` would use the cluster of your folder instead.
+In a new clone, `bin/cluster --help` creates `.venv`. `Cluster.at()` would use your own cluster.
 """
 
 from raftcache_orchestrator import temporary_cluster

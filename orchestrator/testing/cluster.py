@@ -30,6 +30,8 @@ _LOG_LINES = 8
 class RaftCluster(Cluster):
     """A :class:`Cluster` on free ports, with what only tests need."""
 
+    partition = Cluster.partition  # Comparisons of APIs take an inherited one for `str.partition`.
+
     def __init__(self, site: TemporaryCluster, evidence: Path) -> None:
         """Use a running cluster. Histories with violations are written to ``evidence``."""
         super().__init__(site.cluster.paths)

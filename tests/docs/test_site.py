@@ -29,3 +29,9 @@ def test_each_setting_has_a_heading_for_the_search():
     page = read_files()["reference/configuration.md"].decode()
 
     assert [name for name in SETTINGS if f"### `{name}`" not in page] == []
+
+
+def test_a_search_for_kill_and_restart_scripts_finds_a_heading_of_the_demo_guide():
+    lines = read_files()["guides/failover-demo.md"].decode().splitlines()
+
+    assert any({"##", "kill", "restart", "script"} <= set(line.split()) for line in lines)
