@@ -10,6 +10,7 @@ from itertools import pairwise
 from typing import Any, NamedTuple, get_overloads
 
 import raftcache_orchestrator
+
 from raftcache import client
 from raftcache.client import recipes
 from raftcache.client.requests import records, value_codecs

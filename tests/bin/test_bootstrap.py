@@ -102,7 +102,8 @@ def test_a_command_that_starts_meanwhile_finds_the_project(bootstrap: ModuleType
         bootstrap.add_project()
 
         assert read_by_python.read() == "as it was"
-    assert (site_packages / path.read_text().strip()).resolve() == ROOT
+    folders = [(site_packages / line).resolve() for line in path.read_text().splitlines()]
+    assert folders == [ROOT, ROOT / "bin" / "alias"]
 
 
 def failing(words: str) -> object:

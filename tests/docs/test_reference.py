@@ -5,8 +5,8 @@ import re
 from pathlib import Path
 
 import pytest
-
 import raftcache_orchestrator
+
 from bin.references import sentinel_chart
 from bin.references.generate import DOCS, PAGES, fill
 from orchestrator.cli import dispatch
