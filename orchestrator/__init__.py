@@ -58,3 +58,7 @@ if not TYPE_CHECKING:  # or type checkers would accept any name
         if name in _MODULES:
             import_module(".extra", __name__).require_for_import(name)
         return getattr(import_module(_MODULES.get(name, ".errors"), __name__), name)
+
+    def __dir__() -> list[str]:
+        """Let a REPL complete the public names."""
+        return __all__

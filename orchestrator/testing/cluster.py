@@ -132,7 +132,8 @@ class RaftCluster(Cluster):
         if self._actions or not view.ready or view.faults:
             self.heal()
             self.resume()
-            process_control.start(self.paths)  # without a warning, because the next line fails
+            # This gives no warning, because the next line fails.
+            process_control.start(self.paths, self._with_gateway("down"))
             self.wait_ready()
         self._actions.clear()
         with Client(self.endpoints, timeout=_RESET_CALL_SECONDS, key="") as client:

@@ -222,13 +222,6 @@ def _processes_as_json(names: list[str]) -> dict[str, Any]:
     return {"nodes": without_gateway(names), **({"gateway": True} if GATEWAY in names else {})}
 
 
-def _named_or(call: CommandCall, selector: str) -> list[str]:
-    """Return the arguments of a command. The default is a selector, and the gateway."""
-    named: list[str] = call.options.nodes
-    has_gateway = load_existing(call.paths).has_gateway and call.paths.settings(GATEWAY).exists()
-    return named or ([selector, GATEWAY] if has_gateway else [selector])
-
-
 @command(argument("nodes", nargs="*", metavar="NODES", help=_PROCESSES))
 def run_resume(call: CommandCall) -> None:
     """Continue paused nodes with SIGCONT; without NODES, all that are paused.
@@ -239,7 +232,8 @@ def run_resume(call: CommandCall) -> None:
         bin/cluster resume
         bin/cluster resume old-leader
     """
-    resumed = process_control.resume(call.paths, _named_or(call, "paused"))
+    selectors = call.options.nodes or process_control.with_gateway(call.paths, "paused")
+    resumed = process_control.resume(call.paths, selectors)
     _report_resumed(call, resumed)
     call.console.document(**_processes_as_json(resumed))
 
@@ -267,7 +261,8 @@ def run_start(call: CommandCall) -> None:
     """
     console = call.console
     began = time.monotonic()
-    started, view = process_control.start(call.paths, _named_or(call, "down"), notify=console.note)
+    selectors = call.options.nodes or process_control.with_gateway(call.paths, "down")
+    started, view = process_control.start(call.paths, selectors, notify=console.note)
     if not started:
         console.say(_NONE_IS_DOWN)
     fields = _report_started(console, "started", started, view, began)

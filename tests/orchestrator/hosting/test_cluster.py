@@ -6,15 +6,15 @@ import sys
 from functools import partial
 
 import pytest
-
 import raftcache_orchestrator
+from raftcache_orchestrator import Cluster, Failover, NoCluster, UsageError, temporary_cluster
+
 from orchestrator import errors
 from orchestrator.cli.dispatch import build_parser, find_command
 from orchestrator.cli.registry import GROUPS
 from orchestrator.hosting.lifecycle import link_control
 from orchestrator.testing import RaftCluster
 from raftcache.protocol.fault_rules import FaultRule
-from raftcache_orchestrator import Cluster, Failover, NoCluster, UsageError, temporary_cluster
 from tests.support.paths import ROOT
 from tests.support.waiting import BOUND_S
 
@@ -79,6 +79,7 @@ def test_a_fault_replaces_the_leader_and_is_undone(verb, cluster):
     failover = inject(cluster)
 
     assert isinstance(failover, Failover)
+    assert failover.failover is failover
     assert failover.leader in set(cluster.nodes) - set(failover.nodes)
     assert len(failover.nodes) == 1
     assert bool(cluster.faults()) == (undo == "heal")
@@ -86,6 +87,15 @@ def test_a_fault_replaces_the_leader_and_is_undone(verb, cluster):
     assert getattr(cluster, undo)(*failover.nodes) == (None if undo == "heal" else failover.nodes)
     assert cluster.wait("ready").ready
     assert cluster.faults() == []
+
+
+@pytest.mark.processes
+def test_a_fault_of_the_gateway_is_undone_without_naming_it(cluster, raft_cluster):
+    assert raft_cluster.redis_url
+
+    for inject, undo in ((cluster.pause, cluster.resume), (cluster.kill, cluster.start)):
+        inject("gateway")
+        assert undo() == ["gateway"]
 
 
 @pytest.mark.processes
@@ -156,6 +166,7 @@ def test_a_cluster_that_does_not_run_says_how_to_start_it(stopped):
         (lambda cluster: cluster.kill(["n1", "n2"]), r"kill\('n1', 'n2'\)"),
         (lambda cluster: cluster.isolate("n1", inward=False, outward=False), "no link"),
         (lambda cluster: cluster.link("n1", "n2"), "which fault"),
+        (lambda cluster: cluster.link("n1", "n2", 0.5), "drop=0.1"),
         (lambda cluster: cluster.link("n1", "n2", drop=10), "<= 1.0 - at `drop`"),
         (lambda cluster: cluster.link("n1", "n2", drop=1, types=["Vote"]), "RequestVote"),
         (lambda _: temporary_cluster(nodes=0).__enter__(), "from 1 to 25"),
@@ -174,6 +185,7 @@ def test_a_clone_has_the_same_errors_under_both_names():
 
     assert public["Cluster"] is RaftCluster.__base__
     assert public["TryAgain"] is errors.TryAgain
+    assert dir(raftcache_orchestrator) == sorted(public)
 
 
 @pytest.mark.processes

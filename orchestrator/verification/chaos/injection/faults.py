@@ -251,14 +251,14 @@ class FaultInjector:
             CheckFailed: they were not ready in time.
         """
         self.undo_all()
-        self._cluster.resume()
+        process_control.resume(self.paths, ["paused"])
         change_rules(self.paths, lambda faults: faults.healed(faults.nodes))
         if self._disks is not None and self._disks.damaged:  # A replacement needs the other nodes.
             process_control.start(self.paths, wait=False)
         if failure := self.await_repairs(seconds):
             raise CheckFailed(failure)
         try:
-            self._cluster.start(seconds=seconds)
+            process_control.start(self.paths, seconds=seconds)
             try_resolve_interrupted(self.paths, lambda _: None, seconds=seconds)
             return self._cluster.wait("ready", seconds=seconds)
         except TryAgain as error:
