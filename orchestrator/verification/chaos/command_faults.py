@@ -18,13 +18,20 @@ from .injection.faults import HEAL_SECONDS_MAX, FaultInjector
 from .injection.record import Fault
 from .injection.schedule import drive
 from .injection.step_commands import StepCommands, is_success
-from .reporting.analysis import Coverage, compare, coverage_of, describe_expectation, quote_output
+from .reporting.analysis import (
+    Coverage,
+    compare,
+    count_injected,
+    coverage_of,
+    describe_expectation,
+    quote_output,
+)
 from .reporting.descriptions import describe, describe_end, describe_wait, is_end_news
 from .reporting.event_log import EventLog
 from .reporting.html_report import REPORT, faults_of_report, skipped_steps
 from .reporting.outages import record_starts
 from .reporting.results import make_folder, write_commands_log
-from .scenario import ADMIN_ACTIONS, CAPTION_ONLY, FAULTS, Scenario, plan, random_for_targets
+from .scenario import CAPTION_ONLY, Scenario, plan, random_for_targets
 
 
 class CommandFaults:
@@ -64,8 +71,7 @@ class CommandFaults:
     @property
     def injected(self) -> int:
         """How many faults were injected."""
-        executed = [fault for fault in self._faults if not (fault.skipped or fault.is_redundant)]
-        return sum(fault.action in {*FAULTS, *ADMIN_ACTIONS} for fault in executed)
+        return count_injected(self._faults)
 
     def exit_code(self, code: int) -> int:
         """Return the exit code of the run, after :meth:`judge`. A failed command keeps its own."""

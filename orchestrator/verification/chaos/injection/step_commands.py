@@ -24,6 +24,8 @@ END_SECONDS_MAX = 60.0
 """How long the commands may go on after the last step."""
 FAILURE_LINES = 10
 """How many lines of a failed command are shown with the verdict."""
+SHOWN_LINES_MAX = 100
+"""How many lines of a command are shown while it runs."""
 _LINE_CHARACTERS_MAX = 200
 _CONTROLS = re.compile(r"[\x00-\x1f\x7f-\x9f]")
 _POLL_SECONDS = 0.02
@@ -46,6 +48,7 @@ class _Command:
     process: subprocess.Popen[bytes]
     file: IO[bytes]
     shown_bytes: int = 0
+    shown_lines: int = 0
 
     def take_new_lines(self) -> list[str]:
         """Return the complete lines since the last call, up to a limit for the whole output."""
@@ -54,9 +57,14 @@ class _Command:
         is_cut = bool(data) and self.shown_bytes + len(data) == KEPT_BYTES
         if not (has_ended or is_cut):
             data = data[: data.rfind(b"\n") + 1]
+        printed = _plain_lines(data.decode(errors="replace"))
+        lines = [f"| {line}".rstrip() for line in printed[: SHOWN_LINES_MAX - self.shown_lines]]
         self.shown_bytes += len(data)
-        lines = [f"| {line}".rstrip() for line in _plain_lines(data.decode(errors="replace"))]
-        return [*lines, "further output of this command is not shown"] if is_cut else lines
+        self.shown_lines += len(lines)
+        if is_cut or len(lines) < len(printed):
+            self.shown_bytes = KEPT_BYTES
+            lines.append("further output of this command is not shown")
+        return lines
 
 
 class StepCommands:
@@ -71,6 +79,8 @@ class StepCommands:
         self.output = ""
         """The end of what they have printed, failed commands last; complete after :meth:`close`."""
         self._running: list[_Command] = []
+        self._named: _Command | None = None
+        """The command that was named last, by its step or above its output."""
 
     def start(self, command: str, environment: Mapping[str, str]) -> None:
         """Start a command in a shell, with these additional variables."""
@@ -83,12 +93,16 @@ class StepCommands:
             stderr=file,
             start_new_session=True,
         )
-        self._running.append(_Command(command, process, file))
+        self._named = _Command(command, process, file)
+        self._running.append(self._named)
 
     def show_output(self) -> None:
         """Show what the commands have printed since the last call."""
         for command in self._running:
             if lines := command.take_new_lines():
+                if command is not self._named:
+                    self._named = command
+                    lines.insert(0, f"output of `{shorten(command.text)}`:")
                 self._show(lines)
 
     def wait(self, go_on: Callable[[], bool] = lambda: True, seconds: float | None = None) -> None:

@@ -80,7 +80,9 @@ class PlayReadiness(Readiness):
         """Return what a step has to wait for, if anything."""
         return super().find_missing(self._expected(view, faults), faults)
 
-    def await_recovery(self, notify: Callable[[str], None]) -> ClusterView:
+    def await_recovery(
+        self, notify: Callable[[str], None], meanwhile: Callable[[], None] = lambda: None
+    ) -> ClusterView:
         """Wait until the nodes have caught up, as far as others allow; return only these nodes.
 
         Raises:
@@ -92,6 +94,7 @@ class PlayReadiness(Readiness):
         progress = StartProgress(deadline, notify, LocalAccess(self._paths).last_log_lines)
         with closing(prober_of(self._paths, state)) as prober:
             while not deadline.has_passed:
+                meanwhile()
                 view = observe(self._paths, state, prober)
                 require_running(self._paths, view)
                 faults = FaultFile(self._paths).faults

@@ -258,7 +258,7 @@ class _Play(ScenarioRun):
         faults.undo_all()
         self._publish(phase="checking", next_step="")
         try:
-            view = self._readiness.await_recovery(self.observer.say)
+            view = self._readiness.await_recovery(self.observer.say, self._commands.show_output)
         except OrchestratorError as error:
             self._recovered = {}
             if not isinstance(error, NoQuorum):

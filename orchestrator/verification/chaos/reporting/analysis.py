@@ -46,6 +46,8 @@ class Coverage(msgspec.Struct, frozen=True):
     skipped: int = 0
     doubt: str = ""
     """Why the run has tested nothing; empty if it has, or if the scenario has no steps."""
+    injected: int = 0
+    """The number of faults and of changes of the members or the leader."""
 
     @property
     def sentence(self) -> str:
@@ -72,7 +74,14 @@ def coverage_of(planned: Sequence[ScheduledStep], faults: Sequence[Fault], run: 
             early = f"{run} ended before the first {what}, at {first.at_ms / 1_000:g} s"
             doubt = f"no fault was injected: {'all were skipped' if tried else early}"
         break
-    return Coverage(len(faults), sum(bool(fault.skipped) for fault in faults), doubt)
+    skipped = sum(bool(fault.skipped) for fault in faults)
+    return Coverage(len(faults), skipped, doubt, count_injected(faults))
+
+
+def count_injected(faults: Iterable[Fault]) -> int:
+    """Return how many steps have injected a fault, or changed the members or the leader."""
+    executed = [fault for fault in faults if not (fault.skipped or fault.is_redundant)]
+    return sum(fault.action in {*FAULTS, *ADMIN_ACTIONS} for fault in executed)
 
 
 class Judgement(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,7 +137,10 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
         if self.doubts:
             return f"UNKNOWN: {'; '.join(self.doubts)}. No violation was found."
         if not self.operations:
-            return "The cluster has recovered. There was no load, so no write was checked."
+            outcome = "The scenario itself injected no fault."
+            if self.coverage.injected:
+                outcome = "The cluster has recovered."
+            return f"{outcome} There was no load, so no write was checked."
         near = (
             f" All {self.near_reads:,} reads of near caches, {self.near_hits:,} of them from"
             " memory, kept their guarantees."

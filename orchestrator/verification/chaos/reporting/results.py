@@ -226,7 +226,9 @@ def summary_rows(results: Results, windows_max: int | None = None) -> list[str]:
         rows += summary_row("skipped", f"{skipped:,}", f"of {steps}")
     rows += _damage_rows(results.faults)
     healed = "no" if results.healed_s is None else f"{results.healed_s:.1f} s"
-    rows += summary_row("healed in", healed, "until all nodes had caught up, after the last step")
+    if results.judgement.coverage.injected:
+        note = "until all nodes had caught up, after the last step"
+        rows += summary_row("healed in", healed, note)
     return rows + summary_row("states", "", results.judgement.states.note)
 
 

@@ -7,7 +7,11 @@ import pytest
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.processes.output import KEPT_BYTES
 from orchestrator.verification.chaos.injection.record import Fault
-from orchestrator.verification.chaos.injection.step_commands import StepCommands, is_success
+from orchestrator.verification.chaos.injection.step_commands import (
+    SHOWN_LINES_MAX,
+    StepCommands,
+    is_success,
+)
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.reporting.printer import Printer
 from raftcache.version import __version__
@@ -67,9 +71,10 @@ def test_a_caption_is_read_in_full_or_quotes_are_advised(style, caption):
 
 
 def test_comments_and_other_mistakes_are_not_blamed_on_a_caption():
-    [step] = parse_scenario(b"steps:\n  - at: 1s\n    say: Look  # a comment").steps
+    for comment in (b" # a comment", b"  #comment"):
+        [step] = parse_scenario(b"steps:\n  - at: 1s\n    say: Look" + comment).steps
+        assert step.caption == "Look"
 
-    assert step.caption == "Look"
     assert "quotes" not in refusal('steps:\n  - say: "Look"\n      at: 1s')
     assert "quotes" not in refusal('steps: [{say: "Look", at: 1s, kil: n1}]')
 
@@ -116,10 +121,31 @@ def test_output_stays_text():
     assert output_of(r"printf '\033[2Ja  b\n\033]0;title\007'") == ["| a  b", "| ?]0;title?"]
 
 
-def test_the_shown_output_is_bounded():
-    *lines, last = output_of(f"yes {'x' * 1_023} | head -c {2 * KEPT_BYTES}")
+@pytest.mark.parametrize(
+    ("command", "count", "is_cut"),
+    [
+        (f"seq {SHOWN_LINES_MAX}", SHOWN_LINES_MAX, False),
+        (f"seq {SHOWN_LINES_MAX + 1}", SHOWN_LINES_MAX, True),
+        (f"yes {'x' * 4_095} | head -c {2 * KEPT_BYTES}", KEPT_BYTES // 4_096, True),
+    ],
+    ids=["all lines", "too many lines", "too many bytes"],
+)
+def test_the_shown_output_is_bounded(command, count, is_cut):
+    lines = output_of(command)
 
-    assert (len(lines), last) == (KEPT_BYTES / 1_024, "further output of this command is not shown")
+    assert lines[count - 1].startswith("| ")
+    assert lines[count:] == ["further output of this command is not shown"] * is_cut
+
+
+def test_output_after_the_start_of_another_command_names_its_command():
+    shown = []
+    commands = StepCommands(shown.extend)
+    commands.start("echo late", {})
+    commands.start("true", {})
+    commands.wait()
+    commands.close()
+
+    assert shown == ["output of `echo late`:", "| late"]
 
 
 def test_complete_lines_are_shown_while_the_command_runs():

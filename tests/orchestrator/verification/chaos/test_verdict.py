@@ -114,6 +114,13 @@ def test_scenario_that_plans_no_fault_needs_none(steps) -> None:
     assert verdict(GOOD, coverage=coverage(*steps)).verdict == "ok"
 
 
+@pytest.mark.parametrize(("step", "has_recovered"), [("kill: n1", True), ("say: Look", False)])
+def test_a_cluster_recovers_only_from_a_fault(step, has_recovered) -> None:
+    found = msgspec.structs.replace(verdict(GOOD, coverage=coverage(f"done {step}")), operations=0)
+
+    assert ("has recovered" in found.sentence) == has_recovered
+
+
 def test_verdict_counts_the_skipped_steps() -> None:
     found = verdict(
         GOOD, coverage=coverage("done kill: n1", "skipped kill: n2", "skipped stop: n3")
