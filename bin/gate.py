@@ -29,8 +29,9 @@ PYTEST_FOUND_NOTHING = 5
 PROCESSORS = os.cpu_count() or 1
 FEW_WORKERS = min(PROCESSORS, 4)
 """Each worker collects all tests, which is a large part of a short run."""
-MANY_WORKERS = PROCESSORS + 2
-"""Tests with real nodes spend much time waiting."""
+MANY_WORKERS = PROCESSORS + 1
+"""Tests with real nodes often wait. But their clusters and loads work for as long as they last, so
+further workers on a busy host only add work."""
 
 Checks: TypeAlias = "dict[str, tuple[subprocess.Popen[bytes], IO[bytes]]]"
 """The running checks by name, each with the file for its output."""

@@ -49,6 +49,7 @@ runpy.run_module("benchmarks", run_name="__main__")
     assert (done.returncode, done.stdout) == (143, b"cleaned up\n")
 
 
+@pytest.mark.timeout(400)
 def test_scripts_and_pipelines_are_compared_with_a_commit_and_with_incr():
     require_program("redis-benchmark")
 

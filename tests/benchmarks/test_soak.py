@@ -32,6 +32,7 @@ def soak(folder, *arguments, before=""):
 
 
 @pytest.mark.processes
+@pytest.mark.timeout(400)
 def test_a_full_cache_under_faults_stays_within_its_bounds_and_loses_nothing(tmp_path):
     # Each fault lasts until a large transaction commits, so long pauses would prolong this run.
     short = "from benchmarks.cache_soak import transactions\ntransactions.PAUSE_SECONDS_MAX = 1.5"
