@@ -1,7 +1,7 @@
 """A pytest plugin: distributes the tests to processes, longest first, and reports their times.
 
 ``--dist loadgroup`` hands out groups of tests in the order of their collection. The times of long
-groups are in tests/durations.json, which ``bin/test --all --record-durations`` writes. An outdated
+tests are in tests/durations.json, which ``bin/test --all --record-durations`` writes. An outdated
 file only makes the order worse.
 """
 
@@ -35,7 +35,12 @@ def pytest_collection_modifyitems(config, items):
         if group != item.nodeid:
             item.add_marker(pytest.mark.xdist_group(group))
     recorded = json.loads(RECORDED.read_text())
-    items.sort(key=lambda item: -recorded.get(groups[item], 1 if is_long(item) else 0))
+    seconds = Counter(
+        {name: time for name, time in recorded.items() if "::" not in name}  # whole files
+    )
+    for item, group in groups.items():
+        seconds[group] += recorded.get(item.nodeid, 0)
+    items.sort(key=lambda item: -(seconds[groups[item]] or is_long(item)))
 
 
 def is_long(item):
@@ -64,12 +69,9 @@ class Report:
 
     def __init__(self):
         self._tests = Counter()
-        self._groups = Counter()
 
     def pytest_runtest_logreport(self, report):
-        test, separator, group = report.nodeid.rpartition("@tests")  # as xdist appends it
-        self._tests[test or report.nodeid] += report.duration
-        self._groups[f"tests{group}" if separator else report.nodeid] += report.duration
+        self._tests[report.nodeid] += report.duration
 
     def pytest_terminal_summary(self, terminalreporter, config):
         folders = Counter()
@@ -85,6 +87,6 @@ class Report:
             for name, seconds in rows:
                 terminalreporter.line(f"{seconds:7.1f} s  {name}")
         if config.getoption("record_durations"):
-            groups = sorted(self._groups.items())
-            long = {name: round(time) for name, time in groups if time >= RECORDED_SECONDS_MIN}
+            tests = sorted(self._tests.items())
+            long = {name: round(time) for name, time in tests if time >= RECORDED_SECONDS_MIN}
             RECORDED.write_text(json.dumps(long, indent=0) + "\n")
