@@ -111,7 +111,9 @@ def test_labels_never_overlap_and_no_part_moves(
         assert all(one == places[0] for one in places), width
 
 
-def test_nothing_is_covered_where_a_layout_is_narrowest(viewer: LivePage, tmp_path: Path) -> None:
+def test_parts_of_the_page_do_not_overlap_in_narrow_layouts(
+    viewer: LivePage, tmp_path: Path
+) -> None:
     show(viewer, tmp_path, names_of(9))
     for width in (360, 760, 1200):
         viewer.tab.set_viewport_size({"width": width, "height": 800})
