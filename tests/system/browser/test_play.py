@@ -115,6 +115,7 @@ def test_a_caption_outlasts_the_gateway_and_a_killed_play_names_its_repair(
 
     with playing(own_shell, "own.yaml", "--no-load") as play:
         press_enter(page, play)
+        page.see("#scenario-next", "start")  # Until the first step, its caption is only announced.
         page.see("#scenario-caption", caption)
         visible_layout(page)
 
