@@ -2,6 +2,8 @@
 
 import socket
 import threading
+import tomllib
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,16 @@ from orchestrator.hosting.supervision.supervisor import (
     raise_descriptor_limit,
 )
 from orchestrator.hosting.supervision.xmlrpc import Fault, Unreachable, call
+from tests.support.paths import ROOT
+
+
+def test_the_package_allows_only_the_tested_minor_version_of_supervisor():
+    """Our supervisord replaces internals of that version."""
+    major, minor = map(int, version("supervisor").split(".")[:2])
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+
+    requirement = f"supervisor>={major}.{minor},<{major}.{minor + 1}"
+    assert requirement in project["optional-dependencies"]["cluster"]
 
 
 @pytest.mark.parametrize(
