@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from raftcache import raft
 from tests.support.paths import ROOT
 
 CHAPTERS = [
@@ -31,6 +32,12 @@ def test_python_files_are_named_by_their_whole_path(page: Path) -> None:
 
     assert files
     assert [file for file in files if not (ROOT / file).is_file()] == []
+
+
+def test_the_introduction_of_raft_names_each_of_its_modules() -> None:
+    modules = {path.stem for path in (ROOT / "raftcache/raft").glob("[!_]*.py")}
+
+    assert set(re.findall(r"``(\w+)``", raft.__doc__)) == modules
 
 
 def test_the_names_in_a_step_of_a_recipe_are_in_its_files() -> None:
