@@ -47,7 +47,7 @@ class Current:
         self.choose()
 
     def choose(self) -> None:
-        """Select the last cluster that the test uses, else the last of all."""
+        """Point `Client.local()` at the newest cluster of the test, else at the newest of all."""
         # pytest sets ``funcargs`` to None when it has left a test, also after Ctrl-C.
         used = (getattr(self._test, "funcargs", None) or {}).values()
         numbers = {
