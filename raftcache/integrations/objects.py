@@ -9,6 +9,7 @@ from typing import Any, Final, Protocol
 
 from raftcache.client import Client, Compare, Conflict, Incr
 from raftcache.client.requests.durations import TTL_S_MAX
+from raftcache.client.requests.interruptions import raise_if_interruption
 from raftcache.errors import OutOfRange, WrongType
 from raftcache.limits import SHORT_KEY_BYTES_MAX
 
@@ -103,6 +104,7 @@ class ObjectCache:
         try:
             return self.serializer.loads(data)
         except Exception as error:  # noqa: BLE001 - for example, its class no longer exists
+            raise_if_interruption(error)
             log.warning("the value of '%.*s' can't be read: %r", _LOGGED_CHARACTERS, key, error)
             return MISSING
 
@@ -127,7 +129,8 @@ class ObjectCache:
         keys = {self._name(key): key for key in values}
         try:
             dumped = {name: self._dumps(values[key]) for name, key in keys.items()}
-        except Exception:
+        except Exception as error:
+            raise_if_interruption(error)
             self.delete_many(values)
             raise
 

@@ -6,6 +6,7 @@ from functools import cache
 from typing import Any, Final, TypeAlias
 
 from raftcache.client.requests.durations import parse_positive
+from raftcache.client.requests.interruptions import raise_if_interruption
 
 from .connection import log
 
@@ -72,6 +73,7 @@ def read_options(given: Mapping[str, Any], own: Mapping[str, Parse]) -> dict[str
             try:
                 options[name] = known[name](value)
             except Exception as error:  # noqa: BLE001 - it may import and call any class
+                raise_if_interruption(error)
                 warn_of_ignored(spelling, f"its value can't be used: {error}")
     return options
 

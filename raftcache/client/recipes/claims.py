@@ -6,6 +6,7 @@ background. Without this cleanup, other callers would wait until the claim's ses
 
 from collections import deque
 from contextlib import closing, suppress
+from contextvars import ContextVar
 from typing import Final
 
 import msgspec
@@ -41,6 +42,17 @@ class Claim(msgspec.Struct, frozen=True):
         return Delete(self.key, if_value=self.token)
 
 
+_of_callers: Final[ContextVar[tuple[Claim, ...]]] = ContextVar("claims_of_callers", default=())
+"""The claims of this thread or task, and of the tasks and processes that have started it.
+
+A claim that has ended is harmless here, so it stays until the next is added."""
+
+
+def is_claim_of_caller(token: bytes | None) -> bool:
+    """Return whether a claim belongs to an enclosing call, which can't end before this one."""
+    return any(claim.token == token for claim in _of_callers.get())
+
+
 class OpenClaims:
     """The claims of this process that may still exist, each with the routing of its client.
 
@@ -55,6 +67,10 @@ class OpenClaims:
     def add(self, claim: Claim, routing: Routing) -> None:
         """Remember a claim, before it is written."""
         self._held[claim.token] = claim, routing
+        _of_callers.set((*filter(self._may_be_held, _of_callers.get()), claim))
+
+    def _may_be_held(self, claim: Claim) -> bool:
+        return claim.token in self._held or claim.session.is_inherited
 
     def remove(self, claim: Claim) -> None:
         """Forget a claim that does not exist, or that the write queue will delete."""

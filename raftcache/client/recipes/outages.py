@@ -11,7 +11,6 @@ import logging
 import math
 import weakref
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from threading import TIMEOUT_MAX
 from typing import TYPE_CHECKING, Any, Final
@@ -25,6 +24,7 @@ from raftcache.client.connections.shared.session_manager import NO_CHANGE
 from raftcache.client.forks import RenewedAfterFork, process_lock
 from raftcache.client.requests import routing
 from raftcache.client.requests.clock import left, now_ms, now_s
+from raftcache.client.requests.interruptions import suppress_unless_interrupted
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.client.requests.steps import REQUESTS, Await, NeedSession, Steps, Within
@@ -126,7 +126,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         self.waiting[attempt] = late_s = now_s() + attempt.patience * LATE_SHARE
         if late_s < self._check_s or attempt.retries:  # a signal may have prevented the last wakeup
             self._check_s = min(late_s, self._check_s)
-            with suppress(RuntimeError):  # Python starts no thread at exit
+            with suppress_unless_interrupted(RuntimeError):  # Python starts no thread at exit
                 self.worker.wake()
 
     def close(self, *, wait: bool = True) -> None:

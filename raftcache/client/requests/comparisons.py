@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from raftcache.errors import Conflict, RequestError, TooLarge
 
 from . import maps
+from .interruptions import raise_if_interruption
 from .records import Compare, Copy, Delete, Fence, Get, Operation, Outcome, Record, Set, TxnResult
 from .specs import OPERATIONS_MAX, RequestBuilder, operations_of
 from .steps import REQUESTS, Steps
@@ -174,7 +175,8 @@ def is_same(codec: Codec[Any], stored: bytes, value: object) -> bool:
             return found is None
         sent = encoded(codec, value)
         return encoded(codec, found) == sent or _equal(found, codec.decode(sent))
-    except Exception:  # noqa: BLE001 - a codec may raise anything for other bytes
+    except Exception as error:  # noqa: BLE001 - a codec may raise anything for other bytes
+        raise_if_interruption(error)
         return False
 
 

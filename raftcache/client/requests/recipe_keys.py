@@ -11,6 +11,7 @@ from raftcache.common.formats.redis_databases import (
 )
 from raftcache.operations import HELD_PREFIX, PINNED_SUFFIX, REDIS_PREFIXES
 
+from .interruptions import raise_if_interruption
 from .value_codecs import Codec
 
 _PATTERN: Final = re.compile(
@@ -43,7 +44,8 @@ def is_skipped(codec: Codec[Any], key: bytes, stored: bytes | None, prefix: byte
         return False
     try:
         codec.decode(stored)
-    except Exception:  # noqa: BLE001 - a codec may raise anything for other bytes
+    except Exception as error:  # noqa: BLE001 - a codec may raise anything for other bytes
+        raise_if_interruption(error)
         return True
     return False
 

@@ -13,6 +13,7 @@ from raftcache.client.connections.shared.session_manager import Numbered, Sessio
 from raftcache.client.connections.shared.transport import DIRECT_WAIT_MS
 from raftcache.client.requests import maps, wire_format
 from raftcache.client.requests.clock import now_ms
+from raftcache.client.requests.interruptions import raise_if_interruption
 from raftcache.client.requests.response_times import work_ms
 from raftcache.client.requests.routing import Kind, OkReply
 from raftcache.client.requests.sessions import AllocatedNumbers
@@ -121,7 +122,8 @@ class AsyncDirectCalls:
             request = wire_format.encode_request(
                 spec.op, fields, request_id=request_id, timeout_ms=timeout_ms
             )
-        except Exception:  # noqa: BLE001 - the caller gets this error in the usual way
+        except Exception as error:  # noqa: BLE001 - the caller gets this error in the usual way
+            raise_if_interruption(error)
             return False
         if now >= self._timer_ms:
             Timer(self._loop, DIRECT_WAIT_MS / 1_000, self.continue_all)

@@ -288,3 +288,30 @@ def test_tasks_hold_a_lock_one_after_the_other(node):
             return await client.get("n")
 
     assert asyncio.run(main()) == 8
+
+
+def test_a_nested_call_does_not_wait_for_its_caller(other):
+    other._await_change = lambda _step: pytest.fail("it waits")
+
+    @cached(other, **{**CACHING, "key": lambda number: str(number % 2)})
+    def factorial(number: int) -> int:
+        return number * factorial(number - 1) if number else 1
+
+    assert factorial(5) == 120
+    assert (factorial(1), other.count()) == (120, 2)
+
+
+def test_a_task_does_not_wait_for_the_call_that_has_started_it(node):
+    async def main():
+        async with AsyncClient(node.endpoint, **OPTIONS) as client:
+            client._await_change = lambda _step: pytest.fail("it waits")
+
+            @async_cached(client, **{**CACHING, "key": lambda _depth: ""})
+            async def leaves(depth: int) -> int:
+                if depth == 0:
+                    return 1
+                return sum(await asyncio.gather(leaves(depth - 1), leaves(depth - 1)))
+
+            return await leaves(2)
+
+    assert asyncio.run(main()) == 4

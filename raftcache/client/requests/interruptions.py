@@ -1,0 +1,53 @@
+"""Distinguishes the exception of a signal handler from an error of the code that it interrupts.
+
+Job systems end a job at its time limit with such an exception. It can have any class, and so can
+the errors of the application's codecs and classes, so only the traceback tells them apart.
+"""
+
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import pairwise
+from types import FrameType
+from typing import Final
+
+_HAS_VARARGS: Final = 4
+"""The value of ``inspect.CO_VARARGS``. That module is slow to import."""
+
+
+def raise_if_interruption(error: BaseException) -> None:
+    """Raise a caught exception again if it comes from a signal handler."""
+    frames = []
+    entry = error.__traceback__
+    while entry is not None:
+        frames.append(entry.tb_frame)
+        entry = entry.tb_next
+    if any(_is_signal_handler(frame, caller) for caller, frame in pairwise(frames)):
+        raise error
+
+
+@contextmanager
+def suppress_unless_interrupted(*kinds: type[Exception]) -> Iterator[None]:
+    """Suppress these exceptions, unless they come from a signal handler."""
+    try:
+        yield
+    except kinds as error:
+        raise_if_interruption(error)
+
+
+def _is_signal_handler(frame: FrameType, caller: FrameType) -> bool:
+    """Return whether a function has received its caller's frame, as every signal handler does.
+
+    A handler that has deleted its arguments is recognized while it is installed.
+    """
+    code = frame.f_code
+    variables = frame.f_locals
+    count = code.co_argcount + code.co_kwonlyargcount + bool(code.co_flags & _HAS_VARARGS)
+    for name in code.co_varnames[:count]:
+        if name not in variables:
+            handlers = map(signal.getsignal, range(1, signal.NSIG))
+            return any(getattr(handler, "__code__", None) is code for handler in handlers)
+        value = variables[name]
+        if any(it is caller for it in (value if type(value) is tuple else (value,))):
+            return True
+    return False
