@@ -14,6 +14,8 @@ import time
 from pathlib import Path
 from typing import IO, NamedTuple, TypeAlias
 
+from tests.support.changes import GitError, describe, find_changes, mirroring_tests
+
 ROOT = Path(__file__).resolve().parent.parent
 BIN = Path(sys.executable).parent
 
@@ -72,12 +74,14 @@ def main() -> int:
     started = time.monotonic()
     if options.fix:
         fix()
+    follows_changes = MODES[options.mode].selection != "all" and not options.ignore_changes
+    mirrors = find_mirrors(options.mode) if follows_changes and not for_pytest else []
     checks = {} if for_pytest else start_static(options.mode)
-    failed = run_pytest(options, for_pytest) + finish_static(checks)
+    failed = run_pytest(options, for_pytest, mirrors) + finish_static(checks)
     seconds = time.monotonic() - started
     what = "the tests you named" if for_pytest else MODES[options.mode].title
     if options.mode == "default" and not for_pytest:
-        say("\nMost tests were left out. Also run `bin/test FOLDER` for your change, or use --all.")
+        say("\nMost tests were left out; `bin/test --remaining` runs them.")
     if failed:
         say(f"\nFAILED: {', '.join(failed)}  ({what}, {seconds:.0f} s)")
         return 1
@@ -90,8 +94,8 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(
         prog="bin/test",
         description="Check formatting, lint, types and import layers, and run the tests.\n"
-        "Without options it takes about two minutes: it runs a test of each feature with\n"
-        "real processes, the tests that notice the seeded bugs, and cheap unit tests.",
+        "Without options it runs the tests of features, completeness and Raft (about two\n"
+        "minutes), plus the tests that mirror the files that differ from the upstream branch.",
         epilog="Anything else is passed on to pytest, which then runs alone:\n"
         "  bin/test tests/raftcache/raft -k election",
         formatter_class=argparse.RawDescriptionHelpFormatter,
@@ -122,6 +126,11 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
         "--fix", action="store_true", help="first format the code and fix lint errors"
     )
     parser.add_argument(
+        "--ignore-changes",
+        action="store_true",
+        help="select the tests as if no file differed from the upstream branch",
+    )
+    parser.add_argument(
         "--shuffle",
         type=int,
         metavar="SEED",
@@ -145,6 +154,24 @@ def select_marked(marker: str) -> list[str]:
     mark = f"pytest.mark.{marker}".encode()
     files = [path for path in ROOT.glob("tests/**/test_*.py") if mark in path.read_bytes()]
     return ["-m", marker, *map(str, sorted(files))]
+
+
+def find_mirrors(mode: str) -> list[str]:
+    """Return the test files that the changes add to plain `bin/test`, and name them."""
+    try:
+        base, files = find_changes(ROOT)
+    except GitError as error:
+        say(f"No tests were selected by changes: {error}")
+        return []
+    tests = mirroring_tests(ROOT, files)
+    if not tests:
+        say(f"No tests were selected by changes: no file differs from {base}")
+        return []
+    verb = "Added" if mode == "default" else "Left to plain bin/test"
+    say(f"{verb}, because they mirror files that differ from {base}:")
+    for line in describe(ROOT, tests):
+        say(f"  {line}")
+    return sorted(str(test.relative_to(ROOT)) for test in tests)
 
 
 def fix() -> None:
@@ -183,7 +210,7 @@ def finish_static(checks: Checks) -> list[str]:
     return failed
 
 
-def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
+def run_pytest(options: argparse.Namespace, for_pytest: list[str], mirrors: list[str]) -> list[str]:
     """Run the tests, and show their progress; return what failed."""
     mode = MODES[options.mode]
     if for_pytest and options.mode == "default":
@@ -192,14 +219,15 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str]) -> list[str]:
     # ended a worker to the next one, so workers are not restarted.
     parallel = ["-n", str(mode.workers), "--dist", "loadgroup", "--no-loadscope-reorder"]
     selected = for_pytest or ["-q", *parallel, "--max-worker-restart=0"]
-    arguments = [*selected, *(options.flags or ())]
+    arguments = [*selected, *(options.flags or ()), *(f"--mirror={file}" for file in mirrors)]
     if mode.selection != "all":
         arguments.append(f"--selection={mode.selection}")
     if options.shuffle is not None:
         arguments.append(f"--shuffle={options.shuffle}")
     if options.mode == "full":
         arguments += ["--timeout=3600", "-o", "faulthandler_timeout=3900"]
-    environment = {"RAFTCACHE_TEST_EFFORT": mode.effort, **os.environ}
+    effort = "usual" if mirrors else mode.effort  # A change is tested as thoroughly as in CI.
+    environment = {"RAFTCACHE_TEST_EFFORT": effort, **os.environ}
     # Otherwise each worker would compile all tests again in each run.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)
     if not for_pytest:

@@ -6,11 +6,13 @@ import subprocess
 import sys
 import venv
 from collections import Counter
+from pathlib import PurePosixPath
+from unittest.mock import Mock
 
 import pytest
 
 from bin import gate
-from tests.support import selection
+from tests.support.changes import Changes, GitError
 from tests.support.paths import ROOT
 from tests.support.users import is_root
 from tests.support.waiting import BOUND_S
@@ -50,9 +52,6 @@ from tests.support.users import is_root
 @pytest.mark.parametrize("case", range(6))
 class TestAll:
     def test_short(self, case): pass
-
-    @pytest.mark.sampled
-    def test_sampled(self, case): pass
 
     @pytest.mark.slow
     def test_slow(self, case): pass
@@ -128,41 +127,78 @@ def collect(folder, *options, file="tests/test_a.py", text=MARKED):
 @pytest.mark.parametrize(
     ("file", "expected"),
     [
-        ("tests/test_a.py", {"short": 6, "sampled": 2, "feature": 6}),
-        ("tests/other/test_a.py", {"feature": 6}),
+        ("tests/raftcache/raft/test_a.py", {"short", "slow", "feature"}),
+        ("tests/changed/test_a.py", {"short", "slow", "feature"}),
+        ("tests/other/test_a.py", {"feature"}),
     ],
 )
-def test_the_two_runs_of_ci_have_every_test_once(tmp_path, file, expected):
-    default = collect(tmp_path, "--selection=default", file=file)
-    remaining = collect(tmp_path, "--selection=remaining", "--shuffle=1", file=file)
+def test_the_default_and_the_remaining_run_have_every_test_once(tmp_path, file, expected):
+    mirror = "--mirror=tests/changed/test_a.py"
+    default = collect(tmp_path, "--selection=default", mirror, file=file)
+    remaining = collect(tmp_path, "--selection=remaining", mirror, "--shuffle=1", file=file)
 
-    assert Counter(name for name, _case in default) == expected
+    assert Counter(name for name, _case in default) == dict.fromkeys(expected, 6)
     assert sorted(default + remaining) == sorted(collect(tmp_path, file=file))
 
 
-def test_the_default_run_has_the_test_of_a_seeded_bug_and_imports_no_needless_file(tmp_path):
-    file, name = min(selection.bug_tests()).split("::")
-    text = f"import pytest\n@pytest.mark.parametrize('case', [0])\ndef {name}(case): pass"
+def test_the_default_run_imports_no_needless_file(tmp_path):
     (tmp_path / "test_needless.py").write_text("raise ImportError")
 
-    default = collect(tmp_path, "--selection=default", file=file, text=text)
-
-    assert default == [(name.removeprefix("test_"), "0")]
+    assert collect(tmp_path, "--selection=default")
 
 
-def test_every_pattern_of_the_unit_tests_matches_a_file():
-    assert [pattern for pattern in selection.UNIT_TESTS if not any(ROOT.glob(pattern))] == []
+@pytest.fixture
+def run_gate(monkeypatch, capsys):
+    """Run bin/test without its steps; return its output, and the files that it adds for pytest."""
+
+    def run(arguments, changes):
+        call = Mock(return_value=Mock(wait=lambda: 0))
+        monkeypatch.chdir(ROOT)
+        monkeypatch.setattr(sys, "argv", ["bin/test", *arguments])
+        monkeypatch.setattr(gate, "start_static", lambda _: {})
+        monkeypatch.setattr(gate, "find_changes", Mock(side_effect=[changes]))
+        monkeypatch.setattr(gate, "call", call)
+        assert gate.main() == 0
+        return capsys.readouterr().out, re.findall(
+            r"--mirror=(\S+)", " ".join(call.call_args[0][0])
+        )
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("arguments", "follows"),
+    [
+        ([], True),
+        (["--remaining"], True),
+        (["--ignore-changes"], False),
+        (["--remaining", "--ignore-changes"], False),
+        (["--all"], False),
+        (["tests/docs"], False),
+    ],
+)
+def test_a_run_that_follows_the_changes_names_their_tests(run_gate, arguments, follows):
+    out, mirrors = run_gate(arguments, Changes("main", [PurePosixPath("bin/gate.py")]))
+
+    assert ("tests/bin/test_gate.py" in mirrors) == follows
+    assert ("differ from main:\n" in out and "  tests/bin/test_*.py (" in out) == follows
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [(Changes("main", []), "no file differs from main"), (GitError("no git"), "no git")],
+)
+def test_the_default_run_says_why_it_adds_nothing(run_gate, changes, reason):
+    out, mirrors = run_gate([], changes)
+
+    assert (reason in out, mirrors) == (True, [])
 
 
 @pytest.mark.parametrize("arguments", [[], ["--all"], ["tests/docs"]])
-def test_only_the_default_run_says_that_it_left_out_tests(monkeypatch, capsys, arguments):
-    monkeypatch.chdir(ROOT)
-    monkeypatch.setattr(sys, "argv", ["bin/test", *arguments])
-    monkeypatch.setattr(gate, "start_static", lambda _: {})
-    monkeypatch.setattr(gate, "run_pytest", lambda *_: [])
+def test_only_the_default_run_says_that_it_left_out_tests(run_gate, arguments):
+    out, _ = run_gate(arguments, Changes("main", []))
 
-    assert gate.main() == 0
-    assert ("left out" in capsys.readouterr().out) == (not arguments)
+    assert ("left out" in out) == (not arguments)
 
 
 def test_quick_is_an_alias_of_the_default_run():
@@ -264,19 +300,21 @@ def test_ci_fails_before_the_tests_if_a_concurrent_step_fails(tmp_path, step):
     done, calls = run_ci(tmp_path / "clone", PASSING_STEPS | {step: '[ "$1" = system ] || exit 7'})
 
     assert done.returncode == 7
-    assert "--no-skips" not in calls
+    assert not any("--no-skips" in call for call in calls)
 
 
 def test_ci_runs_only_the_command_of_the_readme_without_root(tmp_path):
     _, calls = run_ci(tmp_path / "clone", PASSING_STEPS)
 
-    assert calls[-3:] == ["bin/test --no-skips", "--no-skips", "--remaining --no-skips"]
+    options = "--ignore-changes --no-skips"
+    assert calls[-3:] == [f"bin/test {options}", options, f"--remaining {options}"]
 
 
 def test_the_first_run_of_ci_may_not_skip_a_test_that_needs_root(tmp_path):
     options = ("-p", "tests.support.selection", "--selection=default", "--no-skips")
+    files = {"tests/raftcache/raft/test_a.py": SKIPS}
 
-    done = run_suite(tmp_path, {"tests/test_a.py": SKIPS}, *options, "-k", "test_allowed")
+    done = run_suite(tmp_path, files, *options, "-k", "test_allowed")
 
     assert done.returncode == 1
     assert "mark it with `is_root`" in done.stdout

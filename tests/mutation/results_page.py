@@ -1,4 +1,4 @@
-"""Reads RESULTS.md. Every test run imports this module, so it imports nothing of the product."""
+"""Reads RESULTS.md."""
 
 from pathlib import Path
 

@@ -5,7 +5,6 @@ import shlex
 import pytest
 
 from tests.support.paths import ROOT
-from tests.support.selection import EXPENSIVE_BUG_TESTS, bug_tests
 
 from .catalogue import BUGS, bug_named
 from .pytest_server import PytestServer
@@ -19,6 +18,7 @@ def test_every_bug_has_a_row_that_names_a_test():
     assert set(TESTS) == {bug.name for bug in BUGS}
 
 
+@pytest.mark.completeness
 def test_every_named_test_exists():
     """After renaming or moving a test, update its rows."""
 
@@ -28,13 +28,6 @@ def test_every_named_test_exists():
         return file.exists() and f"def {name}(" in file.read_text()
 
     assert [test for test in TESTS.values() if not exists(test)] == []
-
-
-def test_the_default_run_has_the_tests_of_nearly_all_bugs():
-    kept = [test for test in TESTS.values() if f"tests/{test}" in bug_tests()]
-
-    assert len(kept) >= 0.95 * len(BUGS)
-    assert {test.partition("::")[2] for test in TESTS.values()} >= EXPENSIVE_BUG_TESTS
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,8 @@
 """How many seeds and examples the randomized tests try.
 
 A test states the usual number, which ``bin/test --all`` runs, as in ``range(scaled(20))``; for
-Hypothesis it is 100. ``bin/test`` runs a fifth of it, and ``--full`` fifty times it.
+Hypothesis it is 100. ``bin/test`` runs a fifth of it while no file is changed, and ``--full`` fifty
+times it.
 """
 
 import os

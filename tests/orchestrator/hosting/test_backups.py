@@ -48,7 +48,6 @@ def test_only_the_oldest_backups_of_this_cluster_are_deleted(folder, keep, left)
     assert set(folder.iterdir()) == {*map(ours.get, left), *others}
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize(
     "command",
     [

@@ -103,7 +103,6 @@ def test_a_server_that_once_led_or_followed_still_votes() -> None:
 LINKS = list(permutations(THREE, 2))
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("cuts", thinned(range(64)))
 def test_connected_quorum_keeps_a_leader_under_any_one_way_cuts(cuts: int) -> None:
     """Tries all 64 one-way cuts of three servers."""

@@ -58,7 +58,6 @@ def test_no_snapshot_is_sent_if_no_follower_lags() -> None:
     recover_all(network, b"end", commands=commands)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 @pytest.mark.parametrize("seed", range(2))
 def test_partitioned_server_gets_a_snapshot(seed: int, loss: float) -> None:
@@ -82,7 +81,6 @@ def test_partitioned_server_gets_a_snapshot(seed: int, loss: float) -> None:
     recover_all(network, b"end", commands=commands)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("loss", [0.0, 0.1])
 @pytest.mark.parametrize("seed", range(2))
 def test_crashed_server_gets_a_snapshot(seed: int, loss: float) -> None:
@@ -121,7 +119,6 @@ def test_entries_after_a_snapshot_survive_two_restarts() -> None:
     assert network.data_applied("n1")[-3:] == [b"second", b"third", b"end"]
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(4))
 def test_snapshots_are_doubled_delayed_and_out_of_order(seed: int) -> None:
     network = cluster(seed=seed)

@@ -193,7 +193,6 @@ def test_a_refusal_by_a_peer_is_logged_once_for_each_version_of_the_files(node, 
     assert caplog.text.count("n2 refuses") == 2
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("bit", [1 << n for n in range(9)], ids=oct)
 @pytest.mark.parametrize(
     ("name", "owner", "allowed"),

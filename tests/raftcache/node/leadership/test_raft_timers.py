@@ -61,7 +61,6 @@ def test_an_idle_leader_sends_heartbeats_at_the_same_interval() -> None:
     assert elections(cluster) == before
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(1, 8))
 def test_an_idle_follower_stands_for_election_at_its_timeout(seed) -> None:
     cluster, leader, (follower, other) = idle_cluster(seed)
@@ -173,7 +172,6 @@ def test_reads_run_no_timer_and_small_writes_only_those_of_raft_and_expiry() -> 
         assert {task for task in TIMERS if tasks[task] > 10} == expected
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("asks_leader", [True, False])
 @pytest.mark.parametrize("after_ms", [500, 512, 524, 536, 548])
 def test_a_local_read_in_an_idle_cluster_restarts_a_sliding_ttl_from_now(after_ms, asks_leader):

@@ -43,7 +43,6 @@ FREEING = {
 """Operations, and the longest value of a new key that they make room for."""
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("excess", [0, 300])
 @pytest.mark.parametrize(("op", "field"), [("txn", "then"), ("group", "do")])
 @pytest.mark.parametrize("name", FREEING)

@@ -21,8 +21,6 @@ from tests.support.simulated_nodes import ready
 
 from .full_cache import POLICIES
 
-pytestmark = pytest.mark.sampled
-
 KEYS = [b"a", b"b", b"cc", b"ddd", b"e~pinned"]
 VALUES = [b"", b"9", b"10", b"-1", b"x" * 40, b"x" * 300]
 LIFETIME_BYTES = 16 + EPHEMERAL_KEY_BYTES + EPHEMERAL_INDEX_BYTES

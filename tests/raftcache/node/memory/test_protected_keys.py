@@ -20,7 +20,6 @@ def protect(cluster, *prefixes):
         process.server.limits = msgspec.structs.replace(process.server.limits, never_evict=prefixes)
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("policy", POLICIES)
 def test_other_keys_make_room_and_then_writes_are_refused(policy):
     cluster, leader, _ = ready()
@@ -52,7 +51,6 @@ def test_changed_setting_applies_to_the_keys_that_exist():
         assert keys(cluster, leader) == left
 
 
-@pytest.mark.sampled
 @pytest.mark.parametrize("seed", range(5))
 def test_totals_follow_every_change_while_the_keys_are_counted(seed, monkeypatch):
     monkeypatch.setattr(flushes, "LISTED_MAX", 2)

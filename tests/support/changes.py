@@ -1,0 +1,106 @@
+"""Finds the files that differ from the upstream branch, and the tests that mirror them."""
+
+import os
+import subprocess
+from collections.abc import Iterable
+from functools import cache
+from pathlib import Path, PurePosixPath
+from typing import NamedTuple
+
+BASES = ("@{upstream}", "origin/HEAD", "main", "HEAD")
+"""The files are compared with the first of these that exists. A new branch has no upstream."""
+TESTS_OF_ALL_FILES = "test_tidy.py"
+
+
+class GitError(Exception):
+    """Git is missing, or can't compare the files."""
+
+
+class Changes(NamedTuple):
+    """The files that differ from ``base``, whether they are committed or not."""
+
+    base: str
+    files: list[PurePosixPath]
+
+
+def find_changes(root: Path) -> Changes:
+    """Return the changes since the checked-out branch has left its base.
+
+    Raises:
+        GitError: they are unknown.
+    """
+    if not (root / ".git").exists():  # Otherwise Git would use a repository around this folder.
+        raise GitError("this folder is not a Git repository")
+    base, commit = _find_base(root)
+    changed = _git(root, "diff", "--name-only", "--no-renames", "-z", commit, "--")
+    untracked = _git(root, "ls-files", "--others", "--exclude-standard", "-z")
+    names = (changed + untracked).split("\0")
+    return Changes(base, [PurePosixPath(name) for name in names if name])
+
+
+def mirroring_tests(root: Path, files: Iterable[PurePosixPath]) -> set[Path]:
+    """Return the test files that mirror these files. A test file mirrors itself."""
+    tests = root / "tests"
+    all_tests = _tests_below(tests)
+    found: set[Path] = set()
+    for file in files:
+        found.add(tests / TESTS_OF_ALL_FILES)
+        found.update(test for test in all_tests if test.name == f"test_{file.name}")
+        if file.parts[0] == "tests" and file.match("test_*.py"):
+            found.add(root / file)
+        elif file.suffix != ".md" and (folder := _mirroring_folder(tests, file)) != tests:
+            found.update(list(folder.glob("test_*.py")) or _tests_below(folder))
+    return found & all_tests
+
+
+def describe(root: Path, tests: set[Path]) -> list[str]:
+    """Name these test files; all test files of a folder get one line."""
+    lines = []
+    for folder in sorted({test.parent for test in tests}):
+        files = sorted(folder.glob("test_*.py"))
+        if len(files) > 1 and tests.issuperset(files):
+            lines.append(f"{folder.relative_to(root)}/test_*.py ({len(files)} files)")
+        else:
+            lines += [str(file.relative_to(root)) for file in files if file in tests]
+    return lines
+
+
+def _mirroring_folder(tests: Path, file: PurePosixPath) -> Path:
+    """Follow the path of a file in ``tests``, and skip the levels that have no tests there."""
+    folder = tests
+    for name in file.parent.parts:
+        if _tests_below(folder / name):
+            folder /= name
+    return folder
+
+
+@cache
+def _tests_below(folder: Path) -> frozenset[Path]:
+    return frozenset(folder.rglob("test_*.py"))
+
+
+def _find_base(root: Path) -> tuple[str, str]:
+    """Return the name of the base, and its last commit that HEAD also has."""
+    for base in BASES:
+        try:
+            return base, _git(root, "merge-base", base, "HEAD").strip()
+        except GitError as error:
+            failure = error
+    raise failure
+
+
+def _git(root: Path, *arguments: str) -> str:
+    try:
+        done = subprocess.run(
+            ["git", *arguments],
+            cwd=root,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            check=False,
+        )
+    except OSError as error:
+        raise GitError(f"git can't be started: {error.strerror}") from error
+    if done.returncode:
+        reason = done.stderr.decode(errors="replace").partition("\n")[0]
+        raise GitError(f"git {arguments[0]} has failed: {reason}")
+    return os.fsdecode(done.stdout)
