@@ -1,9 +1,14 @@
 """What `bin/docs` adds to Zensical."""
 
+import re
+import shlex
+
 import pytest
 
 from docs.site.pages import mistakes, read_files
 from orchestrator.hosting.config.table import SETTINGS
+from tests.support.pages import blocks
+from tests.support.paths import ROOT
 
 FILES = {"README.md": b"- [A](guides/a.md)\n", "guides/a.md": b"", "examples/a.py": b""}
 
@@ -31,7 +36,31 @@ def test_each_setting_has_a_heading_for_the_search():
     assert [name for name in SETTINGS if f"### `{name}`" not in page] == []
 
 
-def test_a_search_for_kill_and_restart_scripts_finds_a_heading_of_the_demo_guide():
-    lines = read_files()["guides/failover-demo.md"].decode().splitlines()
+@pytest.mark.parametrize(
+    ("search", "page"),
+    [
+        ("kill restart script", "guides/failover-demo.md"),
+        ("five nodes", "operate/operations.md"),
+        ("CI", "guides/testing-your-service.md"),
+        ("Node.js client", "guides/redis.md"),
+    ],
+)
+def test_a_common_search_finds_a_heading(search, page):
+    """The search lists headings first."""
+    headings = re.findall(r"^## .+", read_files()[page].decode(), re.MULTILINE)
 
-    assert any({"##", "kill", "restart", "script"} <= set(line.split()) for line in lines)
+    assert any(set(search.split()) <= set(heading.split()) for heading in headings)
+
+
+def test_the_first_page_has_the_picture_and_commands_of_the_readme():
+    """``test_commands`` runs them there."""
+    first_page = ROOT / "docs/README.md"
+    [first] = blocks(first_page)
+    tested = [commands(block.text) for block in blocks(ROOT / "README.md") if block.is_run]
+
+    assert "(pictures/failover.gif)" in first_page.read_text()
+    assert commands(first.text) in tested
+
+
+def commands(text):
+    return [shlex.split(line, comments=True) for line in text.splitlines()]
