@@ -12,8 +12,9 @@ from .signal_state import has_pending
 PROC_VARIABLE: Final = "RAFTCACHE_TEST_PROC"
 """Tests name a substitute for /proc here, so that they do not depend on the host's memory."""
 
-# In each pair, the first file is of cgroup v2, and the second of cgroup v1.
-_LIMIT_FILES: Final = ("memory.max", "memory.limit_in_bytes")
+# The last file of each list is of cgroup v1, and the others are of cgroup v2. Above memory.high,
+# the kernel kills no process, but slows all down so much that a node misses its heartbeats.
+_LIMIT_FILES: Final = ("memory.max", "memory.high", "memory.limit_in_bytes")
 _EVENT_FILES: Final = ("memory.events", "memory.oom_control")
 _MOUNT: Final = re.compile(r"^\S+ \S+ \S+ (\S+) (\S+) .* - (cgroup2?) \S* (\S+)$", re.MULTILINE)
 

@@ -32,6 +32,8 @@ V1_IN_DOCKER = {**V1, "self/mountinfo": "7 1 0:7 /a/b HERE/v1 ro - cgroup cgroup
     [
         {**V2, "v2/a/b/memory.max": GIB, "v2/a/memory.max": 2 * GIB},
         {**V2, "v2/a/memory.max": GIB},
+        {**V2, "v2/a/b/memory.high": GIB, "v2/a/b/memory.max": 2 * GIB},
+        {**V2, "v2/a/memory.high": GIB, "v2/a/b/memory.high": "max"},
         {**V2, "v2/memory.max": GIB, "v2/a/b/memory.max": 2 * GIB},
         {**V1, "v1/a/b/memory.limit_in_bytes": GIB},
         {**V1, "v1/a/memory.limit_in_bytes": GIB},
