@@ -2,14 +2,17 @@
 
 import re
 
+import pytest
+
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.example import example
-from orchestrator.hosting.config.memory_fit import cluster_need, node_need
+from orchestrator.hosting.config.memory_fit import cluster_need, first_file, node_need
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import SETTINGS
 from orchestrator.hosting.render.sizes import disk_bytes, gateway_memory_mib, memory_bytes
 from raftcache.settings import KIB, MIB
 from raftcache.sizing import GATEWAY_CLIENT_BYTES, gateway_memory_bytes
+from tests.support.host_memory import imitate_container
 from tests.support.paths import ROOT
 
 SHIPPED = parse_spec(example().encode()).spec
@@ -32,6 +35,18 @@ def test_memory_and_disk_space_of_a_node() -> None:
         assert f"{memory_bytes(spec, clients=0) // MIB:,} MiB" in page
         assert f"{node_need(spec) // MIB:,} MiB" in page
     assert f"add {(cluster_need(SHIPPED) - 3 * node_need(SHIPPED)) // MIB} MiB" in page
+
+
+@pytest.mark.parametrize("gib", [1, 2, 4])
+def test_sizes_in_a_container(monkeypatch, tmp_path, gib) -> None:
+    page = (ROOT / "docs/operate/containers.md").read_text()
+    imitate_container(monkeypatch, tmp_path, gib * 1024)
+
+    spec = parse_spec(first_file(plaintext=True)[0].encode()).spec
+
+    assert (
+        f"| {gib} GiB | {spec.cache_bytes // MIB:,} MiB | {spec.value_bytes // MIB} MiB |" in page
+    )
 
 
 def test_memory_of_a_gateway() -> None:

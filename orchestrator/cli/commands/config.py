@@ -15,7 +15,7 @@ from ...files import replace_file
 from ...hosting.config import FILE_NAME
 from ...hosting.config.characters import encoding_of
 from ...hosting.config.cluster_file import read_spec
-from ...hosting.config.memory_fit import first_file, warn_of_memory
+from ...hosting.config.memory_fit import first_file, suggest_larger_sizes, warn_of_memory
 from ...hosting.config.schema import schema
 from ...hosting.config.validation import parse_file, read_file
 from ...hosting.config.yaml_tree import Mapping
@@ -107,6 +107,7 @@ def run_check(call: CommandCall) -> int:
     spec = reading.spec
     if not spec.hosts:  # Otherwise the nodes are meant for other hosts.
         warn_of_memory(spec, call.console.note)
+        suggest_larger_sizes(spec, path, call.console.note)
     ports = "free ports" if spec.base_port is None else f"clients from port {spec.base_port + 1}"
     what = f"cluster {spec.cluster}, {counted(spec.nodes, 'node')} on {spec.host}, {ports}"
     call.console.say(f"{path.name} is valid: {what}")

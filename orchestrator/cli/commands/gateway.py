@@ -8,6 +8,7 @@ from raftcache.common.process.logs import set_up_logging
 
 from ...errors import BadConfiguration
 from ...extra import require_extra
+from ...hosting.config.memory_fit import warn_of_bulk_writes
 from ...hosting.processes.environment import program_environment
 from ...hosting.standalone.gateway import FLAGS, read_gateway_settings
 from ..command import CommandCall, argument, command
@@ -41,6 +42,7 @@ def run_gateway(call: CommandCall) -> int:
     given["endpoints"] = ",".join(options.endpoints or ())
     given["key"] = options.key_file
     settings = read_gateway_settings(given, os.environ, call.console.note)
+    warn_of_bulk_writes(call.console.note)
     set_up_logging(sys.stdout)
     try:
         if settings.tokens_file and create_tokens(Path(settings.tokens_file)):

@@ -5,7 +5,7 @@ from typing import Any
 
 from raftcache.common.process.environment import read_variable
 
-from ...hosting.config.memory_fit import node_need, warn_of_memory
+from ...hosting.config.memory_fit import node_need, warn_of_bulk_writes, warn_of_memory
 from ...hosting.standalone.launch import become_node
 from ...hosting.standalone.options import flags, read_options, variable_of
 from ..command import CommandCall, argument, command
@@ -39,4 +39,5 @@ def run_node(call: CommandCall) -> int:
     note = call.console.note
     options = read_options(given, os.environ, file, note)
     warn_of_memory(options.spec, note, node_need)
+    warn_of_bulk_writes(note)
     become_node(options, note)

@@ -7,6 +7,7 @@ from raftcache.common.text.program import PROGRAM_NAME
 
 from .spec import PASSWORD_VARIABLE
 
+LOWERED: Final = "# lowered to save memory"
 _COMMENT_COLUMN: Final = 32
 _TEXT: Final = f"""\
 # `{PROGRAM_NAME} up` starts it. More settings: docs/reference/configuration.md
@@ -47,9 +48,20 @@ def example(*, plaintext: bool = False, sizes: dict[str, str] | None = None) -> 
     text = _TEXT.format(addresses=_IN_PLAINTEXT if plaintext else _ON_LOOPBACK)
     for name, size in (sizes or {}).items():
         section, _, key = name.partition(".")
-        setting = f"  {key}: {size}".ljust(_COMMENT_COLUMN)
-        text, found = re.subn(rf"(?m)^  {key}: \S+ +", setting, text)
+        line = f"  {key}: {size}".ljust(_COMMENT_COLUMN) + _mark(size)
+        text, found = re.subn(rf"(?m)^  {key}: .*", line, text)
         if not found:
             heading = f"\n{section}:\n"
-            text = text.replace(heading, f"{heading}{setting}# lowered to save memory\n")
+            text = text.replace(heading, f"{heading}{line}\n")
     return text
+
+
+def is_marked(text: str, name: str, size: str) -> bool:
+    """Return whether the text of a file says that a setting was lowered to this size."""
+    key = name.partition(".")[2]
+    return re.search(rf"(?m)^ +{key}: .*{re.escape(_mark(size))}", text) is not None
+
+
+def _mark(size: str) -> str:
+    """Repeat the size in the comment, which shows whether the user has changed the setting."""
+    return f"{LOWERED} ({size})"

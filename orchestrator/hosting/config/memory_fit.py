@@ -1,20 +1,24 @@
 """Compares the usual need of a full cache with the memory here, and finds sizes that fit."""
 
 from bisect import bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from pathlib import Path
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from raftcache.common.system.memory import MemoryLimit, memory_limit
-from raftcache.settings import MIB, SharedSettings, declarations
+from raftcache.settings import GIB, MIB, SharedSettings, declarations
 from raftcache.sizing import USUAL_GATEWAY_BYTES, Sizing
 
 from ...units import write_size
+from .characters import encoding_of
 from .cluster_file import parse_spec
-from .example import example
+from .example import LOWERED, example, is_marked
 from .spec import Spec
+from .table import SETTINGS
+from .validation import read_file
 
 SUPERVISION_BYTES: Final = 96 * MIB
 """supervisord, `up --foreground`, and one further command."""
@@ -25,6 +29,8 @@ VALUES_IN_CACHE: Final = 32
 CGROUP_PERCENT: Final = 95
 HOST_PERCENT: Final = 80
 """The share of the memory that chosen sizes need. The rest is for the kernel and other programs."""
+BULK_WRITES_BYTES: Final = GIB
+"""With less memory, one large pipeline or transaction can use it up, however small the cache is."""
 
 Need = Callable[[Spec], int]
 
@@ -61,6 +67,59 @@ def warn_of_memory(spec: Spec, notify: Callable[[str], None], need: Need = clust
             f"warning: a full cache usually needs {_in_mib(need(spec))} here, but "
             f"{_describe(limit)}; {_cure(spec, need, limit)}"
         )
+
+
+def warn_of_bulk_writes(notify: Callable[[str], None]) -> None:
+    """Warn if the memory is too small for large requests. Call this when servers start."""
+    limit = memory_limit()
+    if limit.size_bytes < BULK_WRITES_BYTES:
+        notify(
+            f"warning: {_describe(limit)}, which bulk writes can exhaust; provide at least "
+            f"{write_size(BULK_WRITES_BYTES)}, or keep pipelines and transactions small"
+        )
+
+
+def suggest_larger_sizes(spec: Spec, file: Path, notify: Callable[[str], None]) -> None:
+    """Say in one line if the memory has room for more than the sizes that `init` has lowered."""
+    shipped = parse_spec(example().encode()).spec
+    lowered = _still_lowered(shipped, spec, file)
+    if not lowered:
+        return
+
+    def resize(_: Spec, cache_bytes: int) -> Spec:
+        return _raised(spec, lowered, _scaled_down(shipped, cache_bytes))
+
+    limit = memory_limit()
+    largest = shipped if "cache.max_bytes" in lowered else spec
+    if sizes := _changes(spec, _largest_fitting(largest, resize, cluster_need, limit)):
+        notify(
+            f"{file.name} has sizes that were lowered to save memory, but {_describe(limit)}; "
+            f"you can raise them to {_listed(sizes)}"
+        )
+
+
+def _still_lowered(shipped: Spec, spec: Spec, file: Path) -> list[str]:
+    """Return the names of the settings that `init` has lowered, and the user has not changed."""
+    content = read_file(file)
+    text = content.decode(encoding_of(content), "replace")
+    smallest = _changes(shipped, _scaled_down(shipped, CACHE_STEP_BYTES))
+    sizes = {name: SETTINGS[name].text(spec) for name in smallest}
+    if LOWERED in text.replace(f"{LOWERED} (", ""):
+        # The files of 0.7.0 mark only the sizes of the log, and do not repeat them.
+        chosen = _changes(shipped, _scaled_down(shipped, spec.cache_bytes))
+        return list(chosen) if chosen.items() <= sizes.items() else []
+    return [name for name, size in sizes.items() if is_marked(text, name, size)]
+
+
+def _raised(spec: Spec, names: Collection[str], target: Spec) -> Spec:
+    """Raise the named sizes to those of the target, and lower none."""
+    sizes = {
+        field: max(getattr(spec, field), getattr(target, field))
+        for field, _, setting in declarations(SharedSettings)
+        if setting.name in names
+    }
+    raised = replace(spec, **sizes)
+    return replace(raised, value_bytes=min(raised.value_bytes, raised.request_bytes))
 
 
 def _cure(spec: Spec, need: Need, limit: MemoryLimit) -> str:

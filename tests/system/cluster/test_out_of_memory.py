@@ -16,6 +16,7 @@ def test_only_the_kill_that_the_kernel_counts_is_named(shell, monkeypatch, tmp_p
     imitate_container(monkeypatch, tmp_path / "proc", 512)
     code, _, notes = shell("up")
     assert (code, notes.count("warning: a full cache")) == (0, 1)
+    assert notes.count("bulk writes can exhaust") == 1
     first, second = (psutil.Process(shell.pids()[name]) for name in ("n1", "n2"))
 
     supervisor = first.parent()
