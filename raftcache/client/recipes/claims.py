@@ -76,13 +76,16 @@ class OpenClaims:
         """Forget a claim that does not exist, or that the write queue will delete."""
         self._held.pop(claim.token, None)
 
-    def abandon(self, claim: Claim) -> None:
-        """Note that the deletion of a claim was left to the background."""
+    def abandon(self, claim: Claim, timeout_ms: float) -> None:
+        """Note that the deletion of a claim was left to the background.
+
+        If the process may end before that, try the deletion now, for at most ``timeout_ms``.
+        """
         if (entry := self._held.pop(claim.token, None)) is None:
             return
         self._abandoned.append(entry)
         if exits.may_end_unnoticed():
-            _delete([claim], entry[1])
+            _delete([claim], entry[1], min(timeout_ms, DELETE_MS))
 
     def _delete_all(self) -> None:
         entries = list(self._held.copy().values())
@@ -93,7 +96,7 @@ class OpenClaims:
             _delete([claim for claim, own in entries if own is routing], routing)
 
 
-def _delete(claims: list[Claim], known: Routing) -> None:
+def _delete(claims: list[Claim], known: Routing, timeout_ms: float = DELETE_MS) -> None:
     """Try once to delete claims. This needs neither a thread nor the event loop of their client."""
     due = [claim.deletion for claim in claims if claim.session.state(now_ms()) is not State.LOST]
     if not due:
@@ -102,7 +105,7 @@ def _delete(claims: list[Claim], known: Routing) -> None:
     with closing(BlockingTransport(routing, lambda: True)) as transport, suppress(RequestError):
         for start in range(0, len(due), _BATCH_CLAIMS):
             batch = REQUESTS.batch(due[start : start + _BATCH_CLAIMS])
-            deadline_ms = now_ms() + routing.nodes.round_trip.extend(DELETE_MS)
+            deadline_ms = now_ms() + routing.nodes.round_trip.extend(timeout_ms)
             call = RoutedCall(routing, Kind.READ, deadline_ms)  # retried like a read
             transport.send(call, batch.op, batch.fields)
 

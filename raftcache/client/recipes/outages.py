@@ -3,6 +3,7 @@
 A timeout alone proves nothing: the event loop may have been blocked, the process suspended, or the
 request queued behind other requests. So while a request is late, a thread with its own connection
 probes the cluster. At the timeout, the caller knows at once whether to retry or to begin an outage.
+It retries only once, so that an outage costs at most two timeouts, however busy the program is.
 
 During an outage, calls run without the cache, and the thread probes until the cluster answers.
 """
@@ -43,13 +44,6 @@ LATE_SHARE: Final = 0.2
 SILENT_SHARE: Final = 0.4
 """The share of the patience for which a probe must have waited in vain. Larger: a busy program,
 whose probe runs only a part of the time, needs a retry to notice an outage."""
-BUSY_RETRIES: Final = 5
-"""How often a call is retried if the program notices its timeouts late."""
-LAG_FACTOR: Final = 4
-"""A retry gets this multiple of the program's lag as extra time, because a request needs several
-iterations of a busy event loop."""
-TIMEOUT_FACTOR_MAX: Final = 16
-"""The longest timeout of a retry, as a multiple of the patience."""
 STEP_SHARE: Final = 0.15
 """The most that one wait of a probe counts, because the process may have been suspended in it."""
 _WAIT_MS_MAX: Final = 20
@@ -85,7 +79,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         RenewedAfterFork.__init__(self)
         self.log = BypassLog(logging.getLogger("raftcache.client"))
         self.answered_s = dict.fromkeys([False, True], -math.inf)
-        """When a cached function last got an answer, by whether its request was a write."""
+        """When a call or the probe last got an answer, by whether its request was a write."""
         self._patience_ms = self._step_s = self._counted_s = 0.0
         self._connect(endpoints, key)
 
@@ -124,7 +118,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
     def expect_answer(self, attempt: "Attempt") -> None:
         """Probe the cluster whenever this attempt is late, until it leaves :attr:`waiting`."""
         self.waiting[attempt] = late_s = now_s() + attempt.patience * LATE_SHARE
-        if late_s < self._check_s or attempt.retries:  # a signal may have prevented the last wakeup
+        if late_s < self._check_s or attempt.is_retry:  # a signal may have prevented a wakeup
             self._check_s = min(late_s, self._check_s)
             with suppress_unless_interrupted(RuntimeError):  # Python starts no thread at exit
                 self.worker.wake()
@@ -174,6 +168,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
             if isinstance(error, (*NO_ANSWER, Interrupted)):
                 return False
         self.silent_s = 0
+        self.answered_s[spec is NO_CHANGE] = now_s()
         return True
 
     def _wait(self, left_ms: float, *events: Any, **named: Any) -> bool:
@@ -201,11 +196,9 @@ class Attempt:
         self._slots = slots
         """Limit the requests of tasks. None: the caller is a thread, which waits in the pool."""
         self.outage = outage
-        self.patience = self._timeout = patience
+        self.patience = patience
         self._began_s = now_s()
-        self._lag_s = 0.0
-        """How late the program has noticed the last timeout."""
-        self.retries = 0
+        self.is_retry = False
         self.is_write = False
         """Whether the latest request is a write."""
 
@@ -238,29 +231,15 @@ class Attempt:
         )
 
     def on_failure(self, error: RequestError) -> bool:
-        """Begin an outage if the cluster is silent; return whether the call should be retried."""
-        if self.is_cluster_silent():
+        """Begin an outage if the cluster does not answer; return whether to retry the call."""
+        is_unanswered_again = self.is_retry and max(self.outage.answered_s.values()) < self._began_s
+        if is_unanswered_again or self.is_cluster_silent():
             self.outage.begin(self.patience)
             return False
-        lag_s = max(0, now_s() - self._began_s - self._timeout)
-        if (
-            self.is_cluster_silent(is_write=self.is_write)
-            or isinstance(error, Overloaded | InternalError)
-            or self.retries >= self._retries_max(lag_s)
-        ):
+        if self.is_retry or isinstance(error, Overloaded | InternalError):
             return False
-        # A single pause, such as a suspension, says nothing about the time that a retry needs.
-        extra_s = LAG_FACTOR * min(lag_s, self._lag_s)
-        self._timeout = min(self._timeout + extra_s, self.patience * TIMEOUT_FACTOR_MAX)
-        self._lag_s = lag_s
-        self.retries += 1
-        return True
-
-    def _retries_max(self, lag_s: float) -> int:
-        """Return the limit of retries. One is always allowed, as a short pause causes no lag."""
-        if lag_s >= self.patience * LATE_SHARE:
-            return BUSY_RETRIES
-        return 2 if self.others_were_answered else 1
+        self.is_retry = not self.is_cluster_silent(is_write=self.is_write)
+        return self.is_retry
 
     @property
     def others_were_answered(self) -> bool:
@@ -281,7 +260,7 @@ class Attempt:
             self.begin_request(is_write=is_write)
             if is_queued and not self._cluster_answers():
                 raise Unreachable("the cluster has not answered earlier calls")
-            result = yield from steps(self._timeout)
+            result = yield from steps(self.patience)
         finally:
             self.end_request()
             if slots is not None:
@@ -293,7 +272,7 @@ class Attempt:
         """Return the session of the client, which is no answer if it is open already."""
         try:
             self.begin_request(is_write=True)
-            session: Session = yield NeedSession(self._timeout)
+            session: Session = yield NeedSession(self.patience)
         finally:
             self.end_request()
         return session
@@ -308,6 +287,8 @@ _by_client: Final[weakref.WeakKeyDictionary[Any, Outage]] = weakref.WeakKeyDicti
 
 def outage_of(client: Any) -> Outage:
     """Return the outage state of a client. It is closed with the client, which may open again."""
+    if (outage := _by_client.get(client)) is not None and not outage.is_closed:
+        return outage  # without the lock, whose holder may be waiting for the processor
     with process_lock():
         outage = _by_client.get(client)
         if outage is None or (outage.is_closed and not client._is_closing):  # noqa: SLF001

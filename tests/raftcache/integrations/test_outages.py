@@ -254,3 +254,18 @@ def test_a_busy_program_retries_what_is_safe_to_retry(cache, monkeypatch, error)
     errors.append(error)
     assert cache.add("b", 1) is (error is Unreachable)
     assert not outage_of(the_client()).is_known
+
+
+def test_a_call_waits_for_two_timeouts_if_the_probe_cannot_run(cache, monkeypatch):
+    cache.set("a", 1)
+    requests = []
+
+    def time_out(*_arguments):
+        requests.append(None)
+        raise Timeout("no answer")
+
+    monkeypatch.setattr(outages.Outage, "_probe", lambda *_: False)
+    monkeypatch.setattr(the_client(), "_perform", time_out)
+
+    assert [cache.get("a"), cache.add("a", 2), cache.get("a")] == [None, False, None]
+    assert len(requests) == 2

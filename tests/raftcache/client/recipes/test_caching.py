@@ -19,7 +19,7 @@ from tests.support.memory_store import MemoryStore, refusing
 
 from .actor import Actor
 
-ATTEMPTS = 3
+ATTEMPTS = 2
 
 
 class NoCluster:

@@ -168,27 +168,29 @@ def test_a_timeout_is_no_outage_unless_the_probe_is_unanswered(client, monkeypat
     assert (calls, caplog.text) == ([1], "")
 
 
-@pytest.mark.parametrize(
-    ("lags", "timeouts"),
-    [
-        pytest.param([0, 0], [1, 1], id="idle"),
-        pytest.param([3_600, 0], [1, 1], id="suspended"),
-        pytest.param([1] * 6, [1, 1, 5, 9, 13, 16], id="busy"),
-    ],
-)
-def test_only_a_program_that_keeps_lagging_gets_longer_timeouts(monkeypatch, lags, timeouts):
-    seen, retried = [], []
-    monkeypatch.setattr(outages, "now_s", lambda: sum(seen) + sum(lags[: len(seen)]))
-    monkeypatch.setattr(outages.Outage, "expect_answer", lambda *_: None)
+@pytest.mark.parametrize("lag", [0, 1, 3_600], ids=["idle", "busy", "suspended"])
+def test_a_call_is_retried_once_and_then_begins_an_outage(monkeypatch, lag):
+    timeouts, retried, begun = [], [], []
+    monkeypatch.setattr(outages, "now_s", lambda: sum(timeouts) + lag * len(timeouts))
+    monkeypatch.setattr(outages.Outage, "expect_answer", lambda *_: None)  # the probe can't run
+    monkeypatch.setattr(outages.Outage, "begin", lambda *_: begun.append(len(timeouts)))
     with closing(outages.Outage(["tcp://127.0.0.1:1"])) as outage:
         attempt = outages.Attempt(outage, 1)
-        for _ in lags:
+        for _ in range(2):
             with closing(attempt.send(outages._READ_PROBE)) as steps:
-                seen.append(next(steps).seconds)
+                timeouts.append(next(steps).seconds)
             retried.append(attempt.on_failure(Timeout("no answer")))
 
-    assert seen == timeouts
-    assert retried.index(False) == len(lags) - 1
+    assert (timeouts, retried, begun) == ([1, 1], [True, False], [2])
+
+
+def test_a_failed_retry_is_no_outage_if_the_probe_was_answered(client):
+    attempt = outages.Attempt(outages.outage_of(client.inner), BOUND_S)
+    assert attempt.on_failure(Timeout("the program was busy"))
+    assert attempt.outage._probe(outages._READ_PROBE, BOUND_S * 1_000)
+    attempt.outage.begin = lambda _patience: pytest.fail("an outage began")
+
+    assert not attempt.on_failure(Timeout("the program was busy"))
 
 
 def test_the_start_and_the_end_of_an_outage_are_logged_once(client, store, caplog):
