@@ -117,8 +117,10 @@ class Connection:
     def flush_unless_outage(self) -> None:
         """Wait like :meth:`flush`, but not during an outage."""
         for client in self._clients[:1]:
-            if not (self._ignores_outages and outage_of(client).is_known):
-                client._run(client._finish_writes(in_outage=False))  # noqa: SLF001
+            pauses = client._finish_writes(in_outage=False)  # noqa: SLF001
+            if self._ignores_outages:
+                pauses = Attempt(outage_of(client), self._timeout).await_writes(pauses)
+            client._run(pauses)  # noqa: SLF001
 
     def _delete_later(self, name: bytes, *, is_prefix: bool) -> None:
         is_full = self._outdated_bytes >= OUTDATED_BYTES_MAX

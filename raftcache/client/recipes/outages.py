@@ -268,6 +268,18 @@ class Attempt:
         self.outage.answered_s[is_write] = now_s()
         return result
 
+    def await_writes(self, pauses: Steps[None]) -> Steps[None]:
+        """Wait for queued writes, but beyond the patience only while the cluster answers."""
+        try:
+            self.begin_request(is_write=True)
+            for pause in pauses:
+                is_overdue = left(self._began_s + self.patience) == 0
+                if self.outage.is_known or (is_overdue and not self._cluster_answers()):
+                    return
+                yield pause
+        finally:
+            self.end_request()
+
     def session(self) -> Steps[Session]:
         """Return the session of the client, which is no answer if it is open already."""
         try:

@@ -153,3 +153,15 @@ def test_close_does_not_wait_in_an_outage(django, gate):
         django.close()
         assert the_client().write_stats() == {"written": 0, "failed": 1}
     assert django.get_many("ab") == {"b": 2}
+
+
+def test_close_with_ignore_exc_gives_up_before_the_queue_does(node, gate):
+    options = {"wait": False, "ignore_exc": True, "timeout": 0.05}
+    django = RaftCache(node.endpoint, {"OPTIONS": options})
+    gate.close()
+    django.set("a", 1)
+
+    django.close()
+
+    assert the_client().write_stats() == {"written": 0, "failed": 0}
+    gate.open()
