@@ -12,6 +12,8 @@ from raftcache.common.system.unix_sockets import HAS_UNIX_SOCKETS, accepts_conne
 from raftcache.common.system.working_folders import link_to_folder_of
 from raftcache.errors import RaftCacheError
 
+from .requests.interruptions import raise_if_interruption
+
 ENDPOINTS_VARIABLE: Final = "RAFTCACHE_ENDPOINTS"
 OWNER_CREDENTIAL: Final = Path("credentials") / "client-admin.json"
 """In the state folder of a cluster with ``authentication``."""
@@ -94,6 +96,7 @@ def _may_be_file(path: Path) -> bool:
     try:
         return stat.S_ISREG(path.stat().st_mode)
     except OSError as error:
+        raise_if_interruption(error)
         return isinstance(error, PermissionError)  # The cluster of another user.
 
 
@@ -121,6 +124,7 @@ def _running_cluster(file: Path) -> _Cluster:
     try:
         found = msgspec.json.decode(file.read_bytes(), type=_Cluster)
     except (OSError, msgspec.MsgspecError) as error:
+        raise_if_interruption(error)
         raise NoLocalCluster(f"{file} can't be read as the state of a cluster: {error}") from error
     if not found.run_id or not _is_running(found.supervisor, file.parent / "run"):
         raise NoLocalCluster(f"the cluster of {file.parent.parent} is not running: {_ADVICE}")
@@ -143,8 +147,8 @@ def _is_running(supervisor: _Process | None, run: Path) -> bool:
             return True
     except PermissionError:
         return True  # the process of another user
-    except OSError:
-        pass
+    except OSError as error:
+        raise_if_interruption(error)
     return _is_listening(run)  # a different container sees a different pid
 
 
@@ -152,7 +156,8 @@ def _has_sockets(run: Path) -> bool:
     """Return whether this process would find the sockets of a running cluster in this folder."""
     try:
         configuration = (run / "supervisord.conf").read_bytes()
-    except OSError:
+    except OSError as error:
+        raise_if_interruption(error)
         return False
     return HAS_UNIX_SOCKETS and b"%(here)s/supervisor.sock" in configuration
 

@@ -1,12 +1,14 @@
 """The exception of a signal handler reaches the caller, also where errors are ignored."""
 
+import asyncio
 import functools
 import signal
 from dataclasses import dataclass
+from unittest.mock import Mock
 
 import pytest
 
-from raftcache.client import Client, Codec, recipes
+from raftcache.client import AsyncClient, Client, Codec, discovery, recipes
 from raftcache.client.requests.comparisons import is_same
 from raftcache.client.requests.interruptions import suppress_unless_interrupted
 from raftcache.client.requests.recipe_keys import is_skipped
@@ -136,3 +138,20 @@ def test_a_time_limit_in_an_annotation_is_raised(cached):
 
     with pytest.raises(TimeLimitError):
         price()
+
+
+@pytest.mark.parametrize("place", ["discovery", "connection"])
+def test_a_timeout_error_of_a_handler_is_no_error_of_the_system(node, monkeypatch, tmp_path, place):
+    def time_out(_number, _frame):
+        raise TimeoutError("the time limit")
+
+    async def get():
+        async with AsyncClient(node.endpoint, timeout=1) as client:
+            monkeypatch.setattr(client._transport, "_connection", interrupt)
+            await client.get("k")
+
+    signal.signal(signal.SIGUSR1, time_out)
+    monkeypatch.setattr(discovery, "_find_state_file", lambda _: Mock(read_bytes=interrupt))
+
+    with pytest.raises(TimeoutError, match="the time limit"):
+        Client.local(tmp_path) if place == "discovery" else asyncio.run(get())

@@ -4,7 +4,6 @@
 """
 
 import asyncio
-import contextlib
 import itertools
 from collections.abc import Callable
 
@@ -15,6 +14,10 @@ from raftcache.client.connections.shared.descriptors import reason_of
 from raftcache.client.connections.shared.zmq_context import ZmqContext
 from raftcache.client.requests import maps, routing, wire_format
 from raftcache.client.requests.clock import left_s, now_ms
+from raftcache.client.requests.interruptions import (
+    raise_if_interruption,
+    suppress_unless_interrupted,
+)
 from raftcache.errors import OutcomeUnknown
 
 from .connection import AsyncConnection, Report
@@ -89,8 +92,8 @@ class AsyncTransport:
                         return reply
                 self._check_open(call)
                 for endpoint in call.to_connect_ahead(asked.endpoint for asked in sent.values()):
-                    with contextlib.suppress(OSError, zmq.ZMQError):  # reported when it is asked
-                        self._connection(loop, endpoint)
+                    with suppress_unless_interrupted(OSError, zmq.ZMQError):
+                        self._connection(loop, endpoint)  # an error is reported when it is asked
                 step = call.next_step(now_ms())
                 if isinstance(step, routing.Pause):
                     current = _PAUSE_ID
@@ -108,6 +111,7 @@ class AsyncTransport:
                     try:
                         sent[current] = connection = self._connection(loop, step.endpoint)
                     except (OSError, zmq.ZMQError) as error:
+                        raise_if_interruption(error)
                         call.settle(now_ms(), routing.NotSent(reason_of(error)), step.endpoint)
                         current = None
                     else:
