@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar, overload
 
-from .change_waits import await_change
+from .change_waits import ChangeWaits
 from .client_base import ClientBase, Endpoints, Folder
 from .commands import Commands
 from .connections.blocking.background_transport import BackgroundTransport
@@ -108,7 +108,8 @@ class Client(Commands[V], ClientBase[V], Closeable):
         )
         self._keepalive = sessions.keepalive
         self._drivers = DriverPool(self._routing, self._sessions)
-        self._dropped = weakref.finalize(self, _drop, self._drivers, self._keepalive)
+        self._waits = ChangeWaits(self._routing)
+        self._dropped = weakref.finalize(self, _drop, self._drivers, self._keepalive, self._waits)
         self._dropped.atexit = False
 
     def _after_fork(self) -> None:
@@ -274,6 +275,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         self._is_closing = True
         for watch in list(self._watches):
             watch.close()
+        self._waits.close()
         self._run(self._finish_writes(in_outage=True))
         self._keepalive.close()
         self._drivers.close()
@@ -309,9 +311,8 @@ class Client(Commands[V], ClientBase[V], Closeable):
         raise TypeError("a Client can't call a coroutine function: use an AsyncClient")
 
     def _await_change(self, step: Changed) -> object | None:
-        codec = self._requests.codec
-        cursor = Cursor(codec, step.key, step.prefix, from_rev=step.from_rev, prev=False)
-        return await_change(step, cursor, self._watch, self._perform)
+        self._check_usable()
+        return self._waits.wait(step)
 
     def _check_usable(self) -> None:
         refuse_eventlet()
@@ -338,9 +339,10 @@ class Namespace(NamespaceBase[V], Client[V]):
         self._close_watches()
 
 
-def _drop(drivers: DriverPool, keepalive: BackgroundTransport) -> None:
+def _drop(drivers: DriverPool, keepalive: BackgroundTransport, waits: ChangeWaits) -> None:
     """Stop the threads of a client that was garbage-collected without being closed."""
     if not keepalive.is_inherited:
         keepalive.close(wait=False)
+        waits.close(wait=False)
         drivers.drop()
         warn_of_dropped(drivers)

@@ -1,56 +1,102 @@
-"""How the threads of blocking clients wait for a lock, a job or another caller's result.
+"""How the threads of a blocking client wait for a lock, a job or another caller's result.
 
-A watch has its own connection, so only the threads that have waited longest use a watch. Further
-threads ask the leader from time to time, and hold no connection in between.
+They share one connection, and each of them sleeps until its change has happened.
 """
 
-import time
+import math
 from collections.abc import Callable
-from contextlib import suppress
-from functools import partial
-from typing import Any, Final
+from typing import Final
 
-from .connections.shared import descriptors
-from .forks import generation
+from raftcache.errors import NoLeader, RequestError, Unauthorized
+
+from .connections.shared.connection import Connection
+from .connections.shared.threads import signal
+from .requests import wire_format
 from .requests.clock import left, now_s
-from .requests.specs import RequestSpec
-from .requests.steps import Changed
-from .watch import REPLY_MS, RETRIED, Cursor, Watch
+from .requests.routing import Routing
+from .requests.steps import Changed, Steps, Within
+from .requests.value_codecs import BYTES
+from .shared_polls import SharedPolls
+from .watch import HOLD_MS, RETRIED, Cursor
 
-_PAUSE_S_MIN: Final = 0.02
-_PAUSE_S_MAX: Final = 0.5
-"""Within these bounds, a thread pauses for a quarter of the time that it has waited."""
-_CHECK_S_MAX: Final = 10.0
-
-_waiting: Final[dict[int, list[Cursor[Any]]]] = {}
-"""The waits of the process, oldest first. Keyed by fork generation."""
+IDLE_HOLD_MS: Final = 20_000
+"""How long a node holds the further polls of a wait, so that idle threads cause little work."""
+_REPLY_S: Final = 0.5
+"""How late the reply to a poll may be on a fast link, before another node is asked."""
 
 
-def await_change(
-    step: Changed,
-    cursor: Cursor[Any],
-    start_watch: Callable[[Cursor[Any]], Watch[Any]],
-    perform: Callable[[RequestSpec[None], float], None],
-) -> object | None:
-    """Return the first event of ``cursor``, or None after the timeout of the step."""
-    waiting = _waiting.setdefault(generation(), [])
-    began = now_s()
-    deadline = began + step.seconds
-    try:
-        waiting.append(cursor)
-        while cursor not in waiting[: descriptors.watches_max()]:
-            if step.kept is not None:
-                step.kept.close()
-            pause = max(_PAUSE_S_MIN, (now_s() - began) / 4)
-            time.sleep(min(pause, _PAUSE_S_MAX, left(deadline)))
-            with suppress(*RETRIED):
-                perform(cursor.check(), min(left(deadline) + REPLY_MS / 1_000, _CHECK_S_MAX))
-            if cursor.has_events or left(deadline) == 0:
-                return cursor.next_event()
-        if step.kept is not None:
-            return step.kept.next(partial(start_watch, cursor), left(deadline))
-        with start_watch(cursor) as watch:
-            return watch.next(left(deadline))
-    finally:
-        with suppress(ValueError):  # a signal handler has raised an exception before it was added
-            waiting.remove(cursor)
+class _Wait:
+    """The wait of one thread."""
+
+    def __init__(self, step: Changed) -> None:
+        self.cursor = Cursor(BYTES, step.key, step.prefix, from_rev=step.from_rev, prev=False)
+        self.deadline = now_s() + step.seconds
+        self.error: RequestError | None = None
+        self.is_idle = False
+        """Whether the current node has answered a poll without a change."""
+
+
+class ChangeWaits(SharedPolls[_Wait | None]):
+    """The waits of a client. The watcher None has short polls, which show if the node fails."""
+
+    _reports_outages = True
+
+    def __init__(self, known: Routing) -> None:
+        super().__init__("raftcache-waits", known)
+        self._waits: dict[_Wait, Callable[[], None]] = {}
+        """The function that wakes each thread, oldest first. Whoever removes it calls it."""
+
+    def wait(self, step: Changed) -> object | None:
+        """Return the first event, or None after the timeout or when the client is closed."""
+        wait, done = _Wait(step), signal()
+        try:
+            self._waits[wait] = done.give
+            self.wake()
+            if not self.is_closed:
+                done.wait(step.seconds if step.seconds < math.inf else -1)
+        finally:
+            self._end(wait)
+        if wait.error is not None:
+            raise wait.error
+        return wait.cursor.next_event()
+
+    def _end(self, wait: _Wait) -> None:
+        if (wake := self._waits.pop(wait, None)) is not None:
+            wake()
+
+    def _close(self) -> None:
+        for wait in self._waits.copy():
+            self._end(wait)
+        super()._close()
+
+    def _connect(self) -> Connection | None:
+        for wait in self._waits.copy():
+            wait.is_idle = False
+        return super()._connect()
+
+    def _watchers(self) -> list[_Wait | None]:
+        waits = self._waits.copy()
+        return [None, *waits] if any(wait.is_idle for wait in waits) else [*waits]
+
+    def _poll(self, watcher: _Wait | None) -> Steps[None]:
+        if watcher is None:
+            yield from self._advance(Cursor(BYTES, b"\0", None, from_rev=None, prev=False), HOLD_MS)
+            return
+        hold_ms = min(left(watcher.deadline) * 1_000, IDLE_HOLD_MS if watcher.is_idle else HOLD_MS)
+        try:
+            yield from self._advance(watcher.cursor, hold_ms)
+        except (*RETRIED, Unauthorized):  # the next connection uses a replaced credential
+            raise
+        except RequestError as error:
+            watcher.error = error
+        watcher.is_idle = True
+        if watcher.error or watcher.cursor.has_events or left(watcher.deadline) == 0:
+            self._end(watcher)
+
+    def _advance(self, cursor: Cursor[bytes], hold_ms: float) -> Steps[None]:
+        seconds = self.routing.nodes.round_trip.extend_s(_REPLY_S)
+        reply = yield Within(cursor.request(math.ceil(hold_ms)), seconds)
+        cursor.take(reply)
+        has_leader = wire_format.leader_of(reply) is not None
+        if cursor.is_ahead_of(reply, hold_ms) or not (has_leader or reply["events"]):
+            raise NoLeader("the node may lack the latest changes")

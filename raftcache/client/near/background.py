@@ -8,19 +8,16 @@ Callers do not depend on either thread: without a proof, they ask the cluster an
 An asyncio client uses threads, too, because its event loop may be busy or replaced.
 """
 
-from contextlib import closing, suppress
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from raftcache.client.connections.blocking.background_transport import BackgroundTransport
-from raftcache.client.connections.blocking.transport import CHECK_MS, Interrupted
-from raftcache.client.connections.shared.connection import Connection
+from raftcache.client.connections.blocking.transport import Interrupted
 from raftcache.client.forks import process_lock
-from raftcache.client.requests import wire_format
 from raftcache.client.requests.clock import left, now_ms, now_s
-from raftcache.client.requests.members import MEMBERS_ID
-from raftcache.client.requests.routing import Kind, RoutedCall, Routing
+from raftcache.client.requests.routing import RoutedCall, Routing
 from raftcache.client.requests.steps import Steps, Within, run_steps
-from raftcache.client.watch import HOLD_MS, POLL_MS
+from raftcache.client.shared_polls import SharedPolls
+from raftcache.client.watch import HOLD_MS
 from raftcache.errors import RequestError
 
 from . import reads
@@ -29,70 +26,32 @@ from .memory import ROUND_S, Memory
 REQUEST_S: Final = 2.0
 """On a fast link, the timeout of a renewal, a report, or a poll after the node has held it."""
 RETRY_S: Final = 0.25
-"""The pause after a request that has failed."""
+"""The pause after a renewal that has failed."""
 ROUND_S_MIN: Final = 0.01
 """The shortest pause between renewals, however small ``max_age`` is."""
 
 
-class _Thread(BackgroundTransport):
-    """Works for all ``memories``, which other threads add and remove."""
+class _Watches(SharedPolls[reads.Group]):
+    """Follows the changes of all ``memories``, which other threads add and remove."""
 
-    def __init__(self, name: str, routing: Routing, memories: set[Memory]) -> None:
-        super().__init__(name, routing.endpoints, routing.key)
+    def __init__(self, routing: Routing, memories: set[Memory]) -> None:
+        super().__init__("raftcache-near-watch", routing)
+        self._memories = memories
+
+    def _watchers(self) -> list[reads.Group]:
+        return reads.groups(self._memories.copy())
+
+    def _poll(self, watcher: reads.Group) -> Steps[bool]:
+        return reads.poll(watcher, self.routing.nodes.round_trip.extend_s(REQUEST_S), HOLD_MS)
+
+
+class _Renewals(BackgroundTransport):
+    """Renews the proofs of the ``memories`` that are read, and reports their reads, together."""
+
+    def __init__(self, routing: Routing, memories: set[Memory]) -> None:
+        super().__init__("raftcache-near-renewal", routing.endpoints, routing.key)
         self._memories = memories
         self._round_trip = routing.nodes.round_trip
-
-    def wake(self) -> None:
-        self.worker.wake()
-
-
-class _Watches(_Thread):
-    """Keeps a poll of each group of memories waiting at one node, all over one connection."""
-
-    def _on_idle(self) -> float | None:
-        with suppress(RequestError, Interrupted):
-            deadline_ms = now_ms() + self._round_trip.extend(POLL_MS)
-            self.send(RoutedCall(self.routing, Kind.READ, deadline_ms, any_node=True), "ping", {})
-            if (connection := self.take(self.last_endpoint)) is not None:
-                with closing(connection), suppress(RequestError):
-                    self._follow(connection)
-                self.routing.on_trouble(connection.endpoint, now_ms())
-        return RETRY_S
-
-    def _follow(self, connection: Connection) -> None:
-        """Poll until the node fails or the thread is closed."""
-        polls: dict[int, tuple[reads.Group, Steps[bool], float]] = {}
-        while not connection.has_ended():
-            self.check_cancelled()
-            waiting = {group for group, _, _ in polls.values()}
-            for group in set(reads.groups(list(self._memories.copy()))) - waiting:
-                seconds = self._round_trip.extend_s(REQUEST_S)
-                steps = reads.poll(group, seconds, HOLD_MS)
-                request_id = self.next_id()
-                fields = cast("Within", next(steps)).spec.fields
-                is_named = self.routing.nodes.ask(connection, None, now_ms())
-                request = wire_format.encode_request(
-                    "watch", fields, request_id=request_id, timeout_ms=POLL_MS
-                )
-                if is_named and connection.try_send(request):
-                    polls[request_id] = group, steps, now_s() + HOLD_MS / 1_000 + seconds
-            connection.wait(CHECK_MS)
-            while (frame := connection.receive()) is not None:
-                reply = wire_format.decode_reply(frame) or {}
-                if reply.get("id") == MEMBERS_ID:
-                    self.routing.nodes.learn(reply)
-                elif reply.get("id") in polls:
-                    _, steps, _ = polls.pop(reply["id"])
-                    with suppress(StopIteration):
-                        steps.send(reply) if reply["ok"] else steps.throw(
-                            wire_format.error_of(reply)
-                        )
-            if any(left(deadline) == 0 for _, _, deadline in polls.values()):
-                return
-
-
-class _Renewals(_Thread):
-    """Renews the proofs of the memories that are read, and reports their reads, together."""
 
     def _on_idle(self) -> float | None:
         began = now_s()
@@ -126,9 +85,8 @@ class Background:
 
     def __init__(self, routing: Routing) -> None:
         self._memories: set[Memory] = set()
-        self._watches = _Watches("raftcache-near-watch", routing, self._memories)
-        self._renewals = _Renewals("raftcache-near-renewal", routing, self._memories)
-        self._is_watching = False
+        self._watches = _Watches(routing, self._memories)
+        self._renewals = _Renewals(routing, self._memories)
         self._is_closed = False
 
     @property
@@ -148,10 +106,8 @@ class Background:
 
     def wake(self) -> None:
         """Start the threads, or resume the renewals."""
-        if not self._is_watching:  # that thread is never idle, so more jobs would pile up
-            self._watches.wake()
-            self._is_watching = True
-        self._renewals.wake()
+        self._watches.wake()
+        self._renewals.worker.wake()
 
     def remove(self, memory: Memory, *, wait: bool = True) -> None:
         """Stop working for a memory and empty it; after a fork, this has no effect."""

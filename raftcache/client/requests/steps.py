@@ -50,26 +50,10 @@ class Await(msgspec.Struct, frozen=True):
 
 
 class KeptWatch:
-    """Keeps the watch of a blocking client, which has its own connections, between two steps."""
-
-    def __init__(self) -> None:
-        self._watch: Any = None
-
-    def next(self, start: Callable[[], Any], seconds: float) -> object | None:
-        """Return the next event of the watch, which ``start`` returns if there is none."""
-        self._watch = self._watch or start()
-        try:
-            event: object | None = self._watch.next(seconds)
-        except Compacted:
-            self.close()
-            raise
-        return event
+    """Has no effect, because waits share one connection."""
 
     def close(self) -> None:
-        """Close the watch, if there is one."""
-        watch, self._watch = self._watch, None
-        if watch is not None:
-            watch.close()
+        """Do nothing."""
 
 
 class Changed(msgspec.Struct, frozen=True):
@@ -84,7 +68,6 @@ class Changed(msgspec.Struct, frozen=True):
     seconds: float = math.inf
     """The timeout."""
     kept: KeptWatch | None = None
-    """Shared by steps that continue to wait for the same change. Its owner closes it."""
 
 
 Step: TypeAlias = RequestSpec[Any] | Within | NeedSession | Pause | Await | Changed

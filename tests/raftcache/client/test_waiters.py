@@ -153,7 +153,8 @@ def test_a_near_cache_sees_a_change_of_a_key_that_it_has(client, other, event):
 @pytest.mark.parametrize("waiter", ["lock", "queue", "watch"])
 def test_a_waiter_outlasts_the_timers_that_renew_its_wait(client, node, other, monkeypatch, waiter):
     monkeypatch.setattr(lease_queue, "LOOK_S", 0.05)
-    monkeypatch.setattr("raftcache.client.watch.HOLD_MS", 20)
+    for name in ("watch.HOLD_MS", "change_waits.HOLD_MS", "change_waits.IDLE_HOLD_MS"):
+        monkeypatch.setattr(f"raftcache.client.{name}", 20)
     writer = other()
     lock = writer.lock("name")
     lock.acquire()

@@ -1,16 +1,19 @@
 """Connections that are used in the background, apart from the calls of their client."""
 
-import contextlib
 from collections.abc import Callable, Sequence
-from typing import Any
+from contextlib import suppress
+from typing import Any, Final
 
 from raftcache.client.client_key import ClientKey
 from raftcache.client.connections.shared.connection import Connection
+from raftcache.client.requests.interruptions import suppress_unless_interrupted
 from raftcache.client.requests.routing import Routing
 from raftcache.common.system.client_sockets import socketpair
 
 from .transport import BlockingTransport
 from .worker import Worker
+
+_WAKEUPS_MAX: Final = 4_096
 
 
 class BackgroundTransport(BlockingTransport):
@@ -50,9 +53,21 @@ class BackgroundTransport(BlockingTransport):
         if self.is_inherited:
             return
         self.is_closed = True
-        with contextlib.suppress(OSError, IndexError):
-            self._pair[1].send(b"!")
+        self._end_wait()
         self.worker.stop(self._close, wait=wait)
+
+    def check_cancelled(self) -> None:
+        """Let the next wait block again, unless the call was cancelled."""
+        if self._pair:
+            with suppress(BlockingIOError):
+                self._pair[0].recv(_WAKEUPS_MAX)
+        super().check_cancelled()
+
+    def _end_wait(self) -> None:
+        """End the current or the next wait for a reply. Any thread can call this."""
+        if self._pair:
+            with suppress_unless_interrupted(OSError):  # it is full or closed
+                self._pair[1].send(b"!")
 
     def _close(self) -> None:
         super().close()
@@ -60,7 +75,11 @@ class BackgroundTransport(BlockingTransport):
             end.close()
 
     def _cancel_fd(self) -> int:
-        self._pair = self._pair or socketpair()
+        if not self._pair:
+            pair = socketpair()
+            for end in pair:
+                end.setblocking(False)
+            self._pair = pair
         return int(self._pair[0].fileno())
 
     def _on_idle(self) -> float | None:

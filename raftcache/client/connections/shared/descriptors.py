@@ -26,25 +26,16 @@ SHORTAGE: Final = (
 _RESERVED: Final = 128
 """This part of the limit is not shared out."""
 _SHARE_MIN: Final = 2
-_PER_WATCH: Final = 7
-"""A watch takes six, or nine on macOS. This value allows 32 watches with the usual limit."""
 _USUAL_LIMIT: Final = 1_024
 
 
 def drivers_max() -> int:
-    """Return how many threads can call the blocking clients of the process at the same time."""
-    return _share(DESCRIPTORS_PER_CONNECTION)
+    """Return how many threads can call the blocking clients of the process at the same time.
 
-
-def watches_max() -> int:
-    """Return how many threads of the process can use a watch to wait for a lock or a job."""
-    return _share(_PER_WATCH) if have_room() else 0
-
-
-def _share(each: int) -> int:
-    """Divide a quarter of the descriptors. During a failover, each user needs twice as many."""
+    They get a quarter of the descriptors. During a failover, each needs twice as many.
+    """
     limit = descriptor_limit() or sys.maxsize
-    return max(_SHARE_MIN, (limit - _RESERVED) // 4 // each)
+    return max(_SHARE_MIN, (limit - _RESERVED) // 4 // DESCRIPTORS_PER_CONNECTION)
 
 
 def have_room() -> bool:

@@ -50,14 +50,15 @@ class Signal:
         """Wait for the signal, at most this many seconds. Negative: forever.
 
         Python may miss an operating system signal that arrives just before it waits for a lock, or
-        in another thread. So this wakes up regularly, which lets signal handlers run.
+        in another thread. So the main thread wakes up regularly, which lets signal handlers run.
         """
         until = math.inf if seconds < 0 else now_s() + seconds
+        wake_s = _WAKE_S if runs_signal_handlers(get_ident()) else threading.TIMEOUT_MAX
         while True:
             left = until - now_s()
-            if self._lock.acquire(True, max(0.0, min(left, _WAKE_S))):
+            if self._lock.acquire(True, max(0.0, min(left, wake_s))):
                 return True
-            if left <= _WAKE_S:
+            if left <= wake_s:
                 return False
 
     def give(self) -> None:

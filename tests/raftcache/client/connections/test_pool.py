@@ -8,10 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftcache.client import Client, Unreachable, change_waits
+from raftcache.client import Client, Unreachable
 from raftcache.client.connections.blocking import driver_pool, idle_drivers, transport
 from raftcache.client.connections.shared import descriptors
-from raftcache.client.forks import generation
 from raftcache.client.recipes import outages
 from raftcache.client.requests.clock import now_ms
 from tests.support.memory_node import MemoryNode
@@ -21,7 +20,6 @@ from tests.support.waiting import BOUND_S, wait_until
 @pytest.fixture
 def threads(monkeypatch):
     monkeypatch.setattr(driver_pool, "_pools", {})
-    monkeypatch.setattr(change_waits, "_waiting", {})
     with ThreadPoolExecutor(8) as executor:
         yield executor
 
@@ -176,21 +174,19 @@ def test_search_for_a_leader_needs_two_connections(store, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("watches", [0, 1])
-def test_waits_for_locks_and_jobs_leave_the_pool_free(shared, threads, monkeypatch, watches):
+def test_waits_for_locks_and_jobs_leave_the_pool_free(shared, threads, monkeypatch):
     def count():
         with view.lock("lock"):
             return view.incr("n")
 
     monkeypatch.setattr(driver_pool, "DRIVERS_MAX", 1)
-    monkeypatch.setattr(descriptors, "watches_max", lambda: watches)
     view = shared.namespace("app/")
     with view.lock("lock"):
         calls = [threads.submit(count) for _ in range(3)]
         job = threads.submit(view.queue("jobs").get)
-        wait_until(lambda: len(change_waits._waiting.get(generation(), ())) == 4, "all wait")
+        wait_until(lambda: len(shared._waits._waits) == 4, "all wait")
         assert not threads.submit(view.lock("lock").acquire, 0.05).result()
-        assert sum(not watch._transport.is_closed for watch in shared._watches) <= watches
+        assert not list(shared._watches)
         threads.submit(view.queue("jobs").put, "work").result()
         assert job.result() is not None
     assert sorted(call.result() for call in calls) == [1, 2, 3]

@@ -52,7 +52,7 @@ def writer(other, variant):
 @pytest.fixture
 def unwatched(monkeypatch):
     """No background thread works, as if the watch were slow."""
-    monkeypatch.setattr(background._Thread, "wake", lambda _self: None)
+    monkeypatch.setattr(background.Background, "wake", lambda _self: None)
 
 
 def near_cache(client, prefix="p/", **options):
@@ -244,7 +244,7 @@ def test_child_process_has_entries_and_a_watch_of_its_own(fork, client, writer, 
     writer.set("p/a", "1")
     near = near_cache(client)
     with monkeypatch.context() as patch:
-        patch.setattr(background._Thread, "wake", lambda _self: None)
+        patch.setattr(background.Background, "wake", lambda _self: None)
         hit(near, "p/a")
     writer.set("p/a", "2")
 

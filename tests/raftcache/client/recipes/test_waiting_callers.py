@@ -232,11 +232,11 @@ def test_all_semaphore_waiters_acquire_with_any_codec(kind, node, other):
     assert other.count() == 0
 
 
-def test_waiting_caller_keeps_one_watch_and_closes_it(other, monkeypatch):
+def test_waiting_caller_opens_no_watch_and_leaves_no_wait(other, monkeypatch):
     monkeypatch.setattr(caching, "CHECK_S", 0.01)
-    client, watches, steps = other, [], []
-    watch, wait = client._watch, client._await_change
-    client._watch = lambda *args, **kwargs: watches.append(watch(*args, **kwargs)) or watches[-1]
+    client, steps = other, []
+    wait = client._await_change
+    client._watch = None
     client._await_change = lambda step: steps.append(step) or wait(step)
 
     @cached(client, **CACHING)
@@ -247,7 +247,7 @@ def test_waiting_caller_keeps_one_watch_and_closes_it(other, monkeypatch):
     with ThreadPoolExecutor(2) as pool:
         assert list(pool.map(lambda _: report(), range(2))) == [7, 7]
 
-    assert [repr(one).endswith("closed>") for one in watches] == [True]
+    assert not client._waits._waits
 
 
 def test_waiting_tasks_check_the_cluster_at_the_same_time(node, monkeypatch):
