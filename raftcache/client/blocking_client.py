@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _CLOSED = "this Client is closed"
+_EXITING = "the program is exiting and no longer waits for the cluster: make this call earlier"
 
 
 class Client(Commands[V], ClientBase[V], Closeable):
@@ -109,7 +110,9 @@ class Client(Commands[V], ClientBase[V], Closeable):
         self._keepalive = sessions.keepalive
         self._drivers = DriverPool(self._routing, self._sessions)
         self._waits = ChangeWaits(self._routing)
-        self._dropped = weakref.finalize(self, _drop, self._drivers, self._keepalive, self._waits)
+        self._dropped = weakref.finalize(
+            self._lifetime.token, _drop, self._drivers, self._keepalive, self._waits
+        )
         self._dropped.atexit = False
 
     def _after_fork(self) -> None:
@@ -260,7 +263,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         try:  # in a driver, so that signal handlers can interrupt the wait
             return self._drivers.do(require, deadline_ms)
         except Interrupted:
-            raise ValueError(_CLOSED) from None
+            raise ValueError(_CLOSED if self._is_closing else _EXITING) from None
 
     def close(self) -> None:
         """Send queued writes, end the session and close all connections. Doing so twice is safe.
@@ -290,7 +293,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         try:
             reply = self._drivers.send(spec, deadline_ms)
         except Interrupted:
-            raise ValueError(_CLOSED) from None
+            raise ValueError(_CLOSED if self._is_closing else _EXITING) from None
         return spec.read(reply)
 
     def _start_cleanup(self, cleanup: Cleanup) -> None:

@@ -7,6 +7,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Generic, Literal, TypeAlias, TypedDict, TypeVar
 
+import msgspec
+
 from .client_key import find_key
 from .connections.blocking.write_queue import WriteQueue
 from .connections.shared.session_manager import NO_CHANGE, Cleanup, SessionManager, Undo
@@ -62,6 +64,16 @@ class AsyncCodecOptions(CodecOptions[C], Generic[C], total=False):
     coalesce: bool
 
 
+class _Lifetime(msgspec.Struct, gc=False):
+    """Hides ``token`` from the garbage collector, so that it is freed only with its client.
+
+    A finalizer of a client in a reference cycle would run earlier, before the destructors that may
+    still use or close that client.
+    """
+
+    token: set[None] = set()
+
+
 class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     """A client without its connections.
 
@@ -99,6 +111,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         nodes.watch_outage.timeout_ms = nodes.round_trip.timeout_ms = self._timeout * 1_000
         self._exactly_once = exactly_once
         self._ttl_ms = session_ttl_ms_of(session_ttl)
+        self._lifetime = _Lifetime()
         self._is_closing = False
         self._write_queue: WriteQueue | None = None
         self._listeners: list[Listener] = []
@@ -194,7 +207,7 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
                 queue = WriteQueue(self._routing, self._ttl_ms, exactly_once=self._exactly_once)
                 self._write_queue = queue
                 self._watches.add(queue)
-                weakref.finalize(self, queue.close).atexit = False
+                weakref.finalize(self._lifetime.token, queue.close).atexit = False
         waiting: Steps[None] = queue.put(ops, repair)
         if self._near_background is not None:
             self._near_background.drop(ops[0]["key"])

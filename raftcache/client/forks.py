@@ -12,6 +12,8 @@ from typing import Final
 
 from raftcache.common.system.fork_page import map_fork_page
 
+from .finalization import unless_finalizing
+
 
 class _Process:
     """This process, or one from which it was forked.
@@ -65,7 +67,7 @@ def process_lock() -> AbstractContextManager[object]:
 
     Any other lock stays locked forever in a child if another thread held it during the fork.
     """
-    return _processes[generation()].lock
+    return unless_finalizing(_processes[generation()].lock)
 
 
 class RenewedAfterFork:

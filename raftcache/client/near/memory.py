@@ -20,6 +20,7 @@ from typing import Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
+from raftcache.client.finalization import unless_finalizing
 from raftcache.client.forks import marker
 from raftcache.client.requests import maps
 from raftcache.client.requests.clock import since_boot_s
@@ -100,7 +101,7 @@ def _atomic(method: Callable[Concatenate["Memory", P], T]) -> Callable[Concatena
 
     @wraps(method)
     def change(self: "Memory", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        with self._lock:
+        with unless_finalizing(self._lock):
             self._open_until = -math.inf
             if self._is_changing:
                 self._clear()

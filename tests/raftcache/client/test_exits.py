@@ -1,4 +1,4 @@
-"""Writes with ``wait=False`` are not lost when a process exits normally."""
+"""A process with clients can exit, and loses no writes with ``wait=False``."""
 
 import subprocess
 import sys
@@ -109,3 +109,76 @@ def test_the_end_of_a_child_of_multiprocessing(keys_after, method):
         *("write", "fail", "write_with_asyncio", "write_twice", "write_twice again"),
         *("write_after_the_main_thread", "pool", "executor", "import MainProcess"),
     }
+
+
+DESTRUCTORS = """
+from raftcache.client import AsyncNearCache, NearCache, forks
+
+class AtTheEnd:
+    def __init__(self, function):
+        self.function = function
+    def __del__(self):
+        self.function()
+
+def unfinished(block):
+    with block:
+        yield
+
+def refused(key, call):
+    try:
+        call()
+    except RuntimeError as error:
+        assert "the program is exiting" in str(error)
+        client.set(key, "1")
+
+from raftcache.client.connections.blocking import worker
+worker.EXIT_MS = 600_000
+client, closed, unused, asyncio_client = connect(), connect(), connect(), connect("AsyncClient")
+near, async_near = NearCache(closed, "near/"), AsyncNearCache(asyncio_client, "near/")
+near.get("near/a"), asyncio.run(async_near.get("near/a"))
+closed.set("bound", "1", bind=True), closed.set("queued", "1", wait=False), write("a")
+jobs, watch = client.queue("jobs"), client.watch("a/")
+jobs.get(0.01)
+generators = [unfinished(block) for block in (client.lock("lock"), client.watch("a"), async_near)]
+[next(generator) for generator in generators]
+destructors = [
+    AtTheEnd(function)
+    for function in (
+        closed.close,
+        lambda: (unused.set("first", "1"), unused.close(), list(watch)),
+        lambda: (refused("no job", jobs.get), refused("no queue", lambda: write("b"))),
+    )
+]
+
+# The thread must not refer to this module, whose objects would then never be destroyed.
+locks, are_held = [forks.process_lock(), near._memory._lock], threading.Event()
+source = "[lock.acquire() for lock in locks]; are_held.set(); forever.wait()"
+names = {"locks": locks, "are_held": are_held, "forever": threading.Event()}
+threading.Thread(target=exec, args=(source, names), daemon=True).start()
+are_held.wait()
+"""
+
+
+def test_destructors_and_generators_at_exit_wait_for_no_thread(keys_after):
+    """The lock is released, and the bound key is deleted with its session."""
+    assert keys_after(DESTRUCTORS) == {"a", "queued", "first", "no job", "no queue"}
+
+
+def test_destructor_at_exit_does_not_wait_through_an_outage(keys_after, dead_endpoint):
+    program = f"""
+from raftcache.client import Client
+from raftcache.client.connections.blocking import worker
+worker.EXIT_MS = 10
+
+class Store:
+    def __del__(self):
+        try:
+            self.cache.get("k")
+        except ValueError as error:
+            assert "the program is exiting" in str(error)
+            self.cache.close()
+
+store = Store()
+store.cache = Client({dead_endpoint!r}, timeout=float("inf"))
+"""
+    assert keys_after(program) == set()

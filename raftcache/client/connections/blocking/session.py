@@ -106,6 +106,8 @@ class BlockingSessionManager(SessionManager):
                 self._notify()
 
     def _start_listeners(self) -> None:
+        if sys.is_finalizing():
+            return
         with self._notifying:
             due = [] if self.keepalive.is_closed else self._notifications.due(self.current)
             for listener, state in due:

@@ -6,14 +6,17 @@ So only workers change connections, sessions and other state in several steps. A
 interrupted leaves only an abandoned job. :mod:`.direct_calls` describes what it does by itself.
 
 No signal handler runs in the other threads of the program either. While the worker is idle, they
-run their jobs themselves, which saves two switches between threads.
+run their jobs themselves, which saves two switches between threads. So does the main thread while
+the interpreter shuts down (:mod:`raftcache.client.finalization`).
 """
 
+import math
+import sys
 import threading
 from _queue import Empty, SimpleQueue
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from raftcache.client.connections.shared.guard import RESTART_S, Guard
 from raftcache.client.connections.shared.threads import (
@@ -24,12 +27,16 @@ from raftcache.client.connections.shared.threads import (
     signal,
     start,
 )
-from raftcache.client.requests.clock import left_s
+from raftcache.client.requests.clock import left_s, now_ms
+from raftcache.client.requests.interruptions import raise_if_interruption
 from raftcache.errors import Unreachable
 
 from .transport import Interrupted
 
 T = TypeVar("T")
+
+EXIT_MS: Final = 2_000
+"""How long all jobs of a worker together may delay the shutdown of the interpreter."""
 
 
 class _Job(Generic[T]):
@@ -100,6 +107,7 @@ class Worker:
         once."""
         self._is_stopping = False
         self._has_ended = False
+        self._exit_by_ms = math.inf
 
     @property
     def is_wanted(self) -> bool:
@@ -107,6 +115,8 @@ class Worker:
         job = self._current
         if job is None:
             return not self._is_stopping
+        if now_ms() > self._exit_by_ms:
+            return False
         return job.is_last or not (self._is_stopping or job.is_abandoned)
 
     @property
@@ -191,18 +201,43 @@ class Worker:
         self._submit(job)
         if wait and get_ident() not in (self._ident, self._caller_ident):
             job.done.wait()
-            if self._thread is not None:
+            if self._thread is not None and not sys.is_finalizing():
                 self._thread.join()
 
     def _submit(self, job: _Job[Any]) -> None:
         if self._is_stopping and not job.is_last:
             _refuse(job)
             return
-        if self._ident is None:
-            self._thread = start(self._run, self._name)
+        if sys.is_finalizing() or not self._start(job):
+            self._run_at_exit(job)
+            return
         self._jobs.put(job)
         if self._has_ended:
             self._refuse_all()
+
+    def _start(self, job: _Job[Any]) -> bool:
+        """Start the thread unless it runs; return False if the last job must do without it."""
+        try:
+            if self._ident is None:
+                self._thread = start(self._run, self._name)
+        except RuntimeError as error:  # Python 3.12.0 to 3.12.2 start no thread at exit.
+            raise_if_interruption(error)
+            if not job.is_last:
+                raise
+            return False
+        return True
+
+    def _run_at_exit(self, job: _Job[Any]) -> None:
+        """Run a job in the calling thread, unless another thread is in the middle of one."""
+        self._has_callers = True
+        self._exit_by_ms = min(self._exit_by_ms, now_ms() + EXIT_MS)
+        if self._has_ended or not self._running.acquire(False):
+            _refuse(job)
+            return
+        self._perform(job)
+        self._has_ended = job.is_last
+        self._running.release()
+        job.done.give()
 
     def _run(self) -> None:
         if self._ident != get_ident() and not self._runs.acquire(False):

@@ -62,6 +62,8 @@ _POLLOUT = int(zmq.POLLOUT)
 _NOBLOCK = int(zmq.NOBLOCK)
 _NOBLOCK_MORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 """Integers, because operations on pyzmq's enumerations are slow."""
+_NOT_READY: Final = (zmq.Again, ImportError)
+"""pyzmq imports ``Again`` whenever it raises it, which fails while the interpreter shuts down."""
 
 
 class Connection:
@@ -149,7 +151,7 @@ class Connection:
         try:
             self._send(b"", _NOBLOCK_MORE)
             self._send(request, _NOBLOCK)
-        except zmq.Again:
+        except _NOT_READY:
             return False
         self._was_ready = True
         return True
@@ -202,11 +204,11 @@ class Connection:
         """
         try:
             delimiter = self._recv(_NOBLOCK)
-        except zmq.Again:
+        except _NOT_READY:
             return None
         try:
             return delimiter or self._recv(_NOBLOCK)
-        except zmq.Again:
+        except _NOT_READY:
             return b""
 
     def has_ended(self) -> bool:

@@ -1,6 +1,7 @@
 """Connects a socket of a client as soon as the address of its endpoint is known."""
 
 import socket
+import sys
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -35,7 +36,8 @@ class _SharedResolver(Resolver, RenewedAfterFork):
         try:
             start(function, name, once=True)
         except RuntimeError:  # Python 3.12.0 to 3.12.2 start no thread at exit.
-            function()
+            if not sys.is_finalizing():  # then the last known address is used
+                function()
 
     def _now_s(self) -> float:
         return now_s()

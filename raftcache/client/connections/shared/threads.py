@@ -14,6 +14,7 @@ from functools import partial
 from importlib import import_module
 from typing import Any
 
+from raftcache.client.finalization import require_threads
 from raftcache.client.requests.clock import now_s
 
 from .guard import RESTART_S, Guard
@@ -52,6 +53,8 @@ class Signal:
         Python may miss an operating system signal that arrives just before it waits for a lock, or
         in another thread. So the main thread wakes up regularly, which lets signal handlers run.
         """
+        if self._lock.locked():
+            require_threads()
         until = math.inf if seconds < 0 else now_s() + seconds
         wake_s = _WAKE_S if runs_signal_handlers(get_ident()) else threading.TIMEOUT_MAX
         while True:
@@ -73,7 +76,7 @@ def runs_signal_handlers(ident: int) -> bool:
 
 def signal() -> "Signal | _GreenSignal":
     """Return an event that the current thread or greenlet can wait for."""
-    return _GreenSignal() if uses_gevent() else Signal()
+    return _GreenSignal() if uses_gevent() and not sys.is_finalizing() else Signal()
 
 
 def start(
@@ -85,6 +88,7 @@ def start(
     Under gevent this returns None, because thread objects are greenlets there.
     """
     refuse_eventlet()
+    require_threads()
     function = partial(_run_guarded, function, name, once=once)
     if uses_gevent():
         original("_thread", "start_new_thread")(function, ())

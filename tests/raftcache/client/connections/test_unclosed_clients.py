@@ -13,6 +13,7 @@ from raftcache.client import AsyncClient, Client
 from raftcache.client.connections.shared.zmq_context import ZmqContext
 from tests.support.memory_node import serving
 from tests.support.node_scripts import assert_nothing_is_left, what_is_open
+from tests.support.waiting import BOUND_S, wait_until
 
 
 @contextmanager
@@ -42,6 +43,28 @@ def test_garbage_collected_client_closes_itself(store):
         service.cache.set("k", "v")
         assert service.watch.next(30) is not None
         del service
+
+
+def test_destructor_in_a_reference_cycle_can_use_and_close_its_client(store):
+    class Service:
+        def __init__(self, cache: Client) -> None:
+            self.cache = cache
+            self.me = self
+
+        def __del__(self) -> None:
+            self.cache.set("last", "v", wait=False)
+            self.cache.close()
+
+    with serving(store) as nodes, nothing_left(warned=False):
+        service = Service(Client([nodes[0].endpoint], timeout=BOUND_S, session_ttl=600))
+        service.cache.set("bound", "v", bind=True)
+        service.cache.set("first", "v", wait=False)
+        del service
+        gc.collect()
+
+        with Client([nodes[0].endpoint], timeout=BOUND_S) as other:
+            wait_until(lambda: set(other.keys(as_str=True)) == {"first", "last"})
+        wait_until(lambda: store.ops().count("session_close") == 2)
 
 
 def test_a_client_with_closed_sockets_closes_itself_when_imports_no_longer_work(store, monkeypatch):
