@@ -1,6 +1,7 @@
 """Measures snapshots, backups and starts of a large cache, compared with Redis.
 
     benchmarks/run scale snapshots [--keys 400000 4000000]
+    benchmarks/run scale snapshots --memory 384MiB 1536MiB [--small-values]
 
 Three nodes (fsync) get keys with random names, values of 100 bytes, and times to live, in batches
 from one client. A follower is killed and started right after this bulk load. Then one follower
@@ -10,6 +11,12 @@ a second backup are measured while a client writes 40 times a second.
 
 A Redis server gets the same keys. It saves them or starts from its file right after each step that
 is compared with it, because the speed of a host varies.
+
+``--memory`` measures the peak memory instead, with the shipped limits and each of these sizes of
+the cache. Values of 1 to 100 KB fill the cache, and replace it one and a half times. The writes go
+on while the leader is down, and while it returns. Then all nodes are killed and started. The table
+also has the CPU time and the disk writes of all nodes. Redis has an append-only file and the same
+limit, which counts its own overhead, so it holds a different number of keys.
 """
 
 import argparse
@@ -24,13 +31,15 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from benchmarks.options import positive_int
+from benchmarks.options import UsageError, positive_int
 from benchmarks.peers.cluster import running_cluster
 from benchmarks.peers.events import EventCounter
 from benchmarks.peers.redis import Redis
 from benchmarks.peers.system import ROOT
 from orchestrator.hosting.cluster import Cluster
+from orchestrator.units import parse_size_bytes, write_size
 from raftcache.client import Client, Set
+from raftcache.settings import MIB
 
 from .large_cluster import (
     BATCH,
@@ -40,11 +49,13 @@ from .large_cluster import (
     WAIT_SECONDS_MAX,
     take_snapshots,
 )
+from .peak_memory import LARGE_VALUES, SMALL_VALUES, print_peaks
 
 SHAPE: Final = "cache: {max_bytes: 1536MiB, eviction: volatile-lru}\nstorage: {durability: fsync}\n"
 """As in the shipped cluster.yaml."""
 FIRST_SHARE: Final = 10
 """The rate of the whole load is compared with the rate of its first tenth."""
+CACHE_BYTES_MIN: Final = 4 * MIB
 IDLE_SECONDS: Final = 1.0
 WRITES_PER_SECOND: Final = 40
 _SCATTER: Final = 2_654_435_761
@@ -57,19 +68,52 @@ Step = Callable[[], object]
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options."""
-    parser.add_argument(
+    kinds = parser.add_mutually_exclusive_group()
+    kinds.add_argument(
         "--keys",
         type=positive_int,
         nargs="+",
         default=[400_000, 4_000_000],
         help="a column for each number of keys (default: %(default)s)",
     )
+    kinds.add_argument(
+        "--memory",
+        type=cache_size,
+        nargs="+",
+        metavar="SIZE",
+        help="a table of the peak memory for each size of the cache, such as 384MiB",
+    )
+    parser.add_argument(
+        "--small-values", action="store_true", help="with --memory: values of 100 bytes"
+    )
+
+
+def cache_size(text: str) -> int:
+    """Parse the size of a cache in which Redis has room for data."""
+    try:
+        size = parse_size_bytes(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    if size < CACHE_BYTES_MIN:
+        raise argparse.ArgumentTypeError(f"must be at least {write_size(CACHE_BYTES_MIN)}")
+    return size
 
 
 def main(given: argparse.Namespace) -> None:
-    """Measure each size, and print the table."""
-    columns = [measure(count) for count in given.keys]
-    print("| | " + " | ".join(f"{count:,} keys" for count in given.keys) + " |")
+    """Measure the times or the memory."""
+    if given.memory:
+        for cache_bytes in given.memory:
+            print_peaks(cache_bytes, SMALL_VALUES if given.small_values else LARGE_VALUES)
+    elif given.small_values:
+        raise UsageError("--small-values needs --memory")
+    else:
+        print_times(given.keys)
+
+
+def print_times(counts: list[int]) -> None:
+    """Measure each number of keys, and print the table."""
+    columns = [measure(count) for count in counts]
+    print("| | " + " | ".join(f"{count:,} keys" for count in counts) + " |")
     print("| --- |" + " ---: |" * len(columns))
     for title in columns[0]:
         print(f"| {title} | " + " | ".join(column[title] for column in columns) + " |")
