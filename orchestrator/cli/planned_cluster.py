@@ -122,6 +122,11 @@ def find_planned_cluster(call: CommandCall) -> PlannedCluster:
     return PlannedCluster(spec, f"the settings of {from_here(paths.file)}", file, gateways=gateways)
 
 
+def running_spec(cluster: ClusterAccess) -> Spec | None:
+    """Return the settings of the running nodes, or None if no node reports them."""
+    return _running_spec(_statuses(cluster))
+
+
 def _statuses(cluster: ClusterAccess) -> list[Status]:
     """Return what the nodes report. The leader comes first, because it decides on evictions."""
     try:

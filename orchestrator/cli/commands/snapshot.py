@@ -239,9 +239,8 @@ def _restore(call: CommandCall) -> None:
             wipe=options.wipe,
             keep_ttl=options.keep_ttl,
             notify=call.console.note,
+            warn=lambda warning: call.console.note(f"warning: {warning}"),
         )
-    for warning in restored.warnings:
-        call.console.note(f"warning: {warning}")
     state = restored.state
     held = restored.contents
     size = len(state.nodes)

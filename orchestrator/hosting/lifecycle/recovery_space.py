@@ -1,15 +1,22 @@
-"""Checks that the disks have room for a recovery. Each node may have a disk of its own."""
+"""Checks that the cache and the disks have room for a recovery. Each node may have its own disk."""
 
+import gc
 from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 
 from raftcache.storage.files import OS_FILES
+from raftcache.storage.salvage import Salvage
 
+from ...admin.snapshots import saving
 from ...display import from_here
+from ...progress import ProgressNotes
 from ...units import format_size
 from ..config.spec import Spec
 from ..folder.data_folders import data_files
+from ..folder.offline_export import replay
 from ..folder.paths import Paths
+from ..folder.seed import size_warnings
 from ..folder.state import ClusterState
 
 SEGMENTS_PER_NODE = 2
@@ -43,3 +50,13 @@ def missing_space(paths: Paths, state: ClusterState, spec: Spec, snapshot_bytes:
                 f"{from_here(places[device])}, but only {format_size(free)} are free"
             )
     return ""
+
+
+def warn_of_size(found: Salvage, spec: Spec, notify: Callable[[str], None]) -> None:
+    """Warn if the data exceeds the cache, which may have been lowered since it was written."""
+    with saving():
+        machine = replay(found.snapshot, found.log.entries, ProgressNotes(notify))
+    for warning in size_warnings(spec, machine.keyspace):
+        notify(f"warning: {warning}")
+    del machine
+    gc.collect()  # The keyspace has cycles, and the next steps need its memory.

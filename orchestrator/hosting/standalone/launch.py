@@ -22,6 +22,7 @@ from ...progress import ProgressNotes
 from ..folder.backups import backups_in, describe_folder
 from ..folder.offline_export import data_of_node, snapshot_stream
 from ..folder.permissions import close_to_others, is_open_to_others
+from ..folder.seed import load_seed
 from ..processes.environment import program_environment
 from ..processes.runs import record_path
 from .options import NodeOptions
@@ -50,9 +51,12 @@ def become_node(options: NodeOptions, notify: Callable[[str], None]) -> NoReturn
         settings = node_settings(options)  # before the working directory changes
         if options.restore:
             notes = ProgressNotes(notify)
-            settings["node"]["discovery"] |= _restore_settings(
+            sources = _restore_settings(
                 options.restore, folder / STATE, run, notes, keep_ttl=options.keep_ttl
             )
+            settings["node"]["discovery"] |= sources
+            if not (folder / STATE / IDENTITY_NAME).exists():
+                _warn_of_size(Path(sources["restore"]), options, notify)
         replace_if_changed(run / SETTINGS, format_json(settings))
         record_path(run)
         os.chdir(run)
@@ -126,6 +130,14 @@ def node_settings(options: NodeOptions) -> dict[str, Any]:
         **to_sections(options.spec),
     }
     return {"node": node, "http": options.http}
+
+
+def _warn_of_size(snapshot: Path, options: NodeOptions, notify: Callable[[str], None]) -> None:
+    """Warn if the data to restore exceeds the cache. The node reports an unusable snapshot."""
+    with suppress(BadConfiguration, OSError):
+        seed, _ = load_seed(snapshot, ProgressNotes(notify), keep_ttl=options.keep_ttl)
+        for warning in seed.size_warnings(options.spec):
+            notify(f"warning: {warning}")
 
 
 def _restore_settings(

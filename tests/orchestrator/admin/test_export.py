@@ -176,10 +176,13 @@ def test_import_says_that_the_cache_is_too_small(cache, target, tmp_path, ttl, m
     lines = [f"{number},{'v' * 8_000},{ttl}\n" for number in range(200)]
     (tmp_path / "in").write_text("key,value,ttl\n" + "".join(lines))
 
+    dry_run = run_here(*target, "import", "in", "--dry-run", "--json")
     code, _, err = run_here(*target, "import", "in")
 
+    [warning] = json.loads(dry_run[1])["warnings"]
+    assert warning.startswith("the data needs about 1.6MiB, but cache.max_bytes allows")
     assert code == 1
-    assert "the cache is too small" in err
+    assert err.index(warning) < err.index("the cache is too small")
     assert message in err
     assert f"{200 - cache.count() if ttl else cache.count()} of " in err
 

@@ -7,6 +7,7 @@ import pytest
 
 from orchestrator.admin.data import client
 from orchestrator.admin.data import importer as module
+from orchestrator.admin.data.capacity import OTHER_KEYS
 from orchestrator.admin.data.files.rows import BadLine, Row
 from orchestrator.admin.data.importer import BATCH_BYTES, Importer
 from orchestrator.cli.commands import export
@@ -180,3 +181,13 @@ def test_the_outcome_is_unknown_if_the_cluster_stops_during_an_import(stack, mon
 
     with pytest.raises(OutcomeUnknown, match="the import has stopped"):
         export._write(SimpleNamespace(cluster=None, options=SimpleNamespace(path="keys")), importer)
+
+
+def test_the_check_counts_the_memory_of_each_redis_database(stack):
+    keys = [b"redis/15/a", b"redis/15/b/c", b"redis/1/a", b"redis/16/a", b"a"]
+    importer = importer_of(stack, Node(), [Row(key, bytes(1_000)) for key in keys])
+
+    importer.check()
+
+    thousands = {database: size // 1_000 for database, size in importer.memory.items()}
+    assert thousands == {15: 2, 1: 1, OTHER_KEYS: 2}

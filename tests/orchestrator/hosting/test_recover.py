@@ -103,6 +103,19 @@ def test_a_recovery_asks_once_keeps_the_old_files_and_reports_what_may_be_missin
     assert {cluster_id_in(paths.data(name) / "identity") for name in NAMES} == {state.cluster_id}
 
 
+@pytest.mark.parametrize(("cache_bytes", "warns"), [(100, True), (1 << 20, False)])
+def test_data_above_the_cache_is_reported_before_the_question(
+    paths, monkeypatch, capsys, cache_bytes, warns
+):
+    spec = replace(read_spec(paths.file).spec, cache_bytes=cache_bytes)
+    monkeypatch.setattr(recover, "read_spec", lambda _file: SimpleNamespace(spec=spec))
+
+    with pytest.raises(KeyboardInterrupt):
+        run(paths, Mock(side_effect=KeyboardInterrupt))
+
+    assert ("but cache.max_bytes allows" in capsys.readouterr().out) == warns
+
+
 def test_keys_keep_their_time_to_live_and_warnings_are_shown(paths, monkeypatch, capsys):
     monkeypatch.setattr(recover, "bootstrap_nodes", Mock())
     monkeypatch.setattr(recover, "load_seed", Mock(return_value=(Mock(warnings=["late"]), None)))

@@ -29,12 +29,14 @@ from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
 from orchestrator.hosting.lifecycle.snapshots import restore_snapshot, save_snapshot
 from orchestrator.hosting.lifecycle.start import plan_start
+from orchestrator.hosting.standalone import launch
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.progress import ProgressNotes
 from raftcache.client import Client, Set
 from raftcache.errors import RaftCacheError
 from raftcache.node.snapshots.download import PART_BYTES
 from raftcache.raft.configuration import Member, bootstrap_configuration
+from raftcache.settings import MIB
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import read_identity
 from raftcache.storage.snapshot_catalog import SnapshotCatalog
@@ -44,7 +46,8 @@ from raftcache.storage.snapshot_format import SnapshotMeta
 from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import Set as SetCommand
 from raftcache.store.model.commands import encode_commands
-from tests.support.shell import SMALL_LOG
+from raftcache.store.state.keyspace import Keyspace
+from tests.support.shell import SMALL_LOG, run_here
 from tests.support.waiting import BOUND_S, await_replication, wait_until
 
 KEYS = 50
@@ -81,6 +84,40 @@ def cluster_of(paths: Paths) -> str:
     save(paths, state)
     (paths.nodes / "n1").mkdir()
     return state.cluster_id
+
+
+@pytest.fixture
+def large_keys(monkeypatch) -> None:
+    """Let each key count as 20 MiB."""
+    monkeypatch.setattr(Keyspace, "data_bytes", property(lambda keys: len(keys) * 20 * MIB))
+
+
+@pytest.mark.usefixtures("large_keys")
+def test_a_restore_warns_of_too_much_data_before_it_deletes(paths: Paths, saved: Path) -> None:
+    old_id = cluster_of(paths)
+    warned = {}
+
+    def warn(warning: str) -> None:
+        warned[warning] = load(paths).cluster_id
+
+    restored = restore_snapshot(paths, saved, wipe=True, keep_ttl=True, warn=warn)
+
+    [warning] = restored.warnings
+    assert "needs about 1000MiB, but cache.max_bytes allows 512MiB" in warning
+    assert warned == {warning: old_id}
+
+
+@pytest.mark.usefixtures("large_keys")
+@pytest.mark.parametrize(("size", "warns"), [("999MiB", True), ("1000MiB", False)])
+def test_a_standalone_node_warns_of_too_much_data(saved, monkeypatch, size, warns) -> None:
+    monkeypatch.chdir(saved.parent)
+    monkeypatch.setattr(launch.os, "execve", Mock())
+    monkeypatch.setattr(launch.os, "umask", lambda mask: mask)
+
+    notes = run_here("node", "--data", "n1", "--restore", saved.name, "--cache-max-bytes", size)[2]
+
+    launch.os.execve.assert_called_once()
+    assert ("but cache.max_bytes allows" in notes) == warns
 
 
 def test_every_node_begins_with_the_saved_data(paths: Paths, saved: Path) -> None:

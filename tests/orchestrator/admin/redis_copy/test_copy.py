@@ -215,6 +215,13 @@ def test_full_cache_or_job_share_fails(shell, source, database, keys, options):
     code, out, err = shell("import", source.url, "--map-db", f"0:{database}")
     assert code == 1
     assert "the cache is too small" in " ".join((out + err).split())
+    assert f"but cache.{'max_job_percent' if database else 'max_bytes'} allows" in err
+
+
+def test_only_the_selected_keys_are_compared_with_the_cache(shell, source):
+    source.run("SET selected 1", *(("SET", n, bytes(VALUE_BYTES)) for n in range(200)))
+    code, _, err = shell("import", source.url, "--prefix", "selected")
+    assert (code, "warning" in err) == (0, False)
 
 
 def test_file_with_an_unreachable_collection_gets_a_warning(shell, tmp_path):

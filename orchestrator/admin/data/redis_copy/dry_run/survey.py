@@ -9,14 +9,10 @@ from typing import Final, NamedTuple
 from raftcache.job_systems.names import CACHE_TYPES, JobNames
 from raftcache.operations import PINNED_SUFFIX, REDIS_PREFIXES
 from raftcache.settings import LimitSettings
-from raftcache.sizing import DEADLINE_BYTES, RECORD_BYTES
-from raftcache.store.collections.actions import CreateGroup
-from raftcache.store.collections.execute import execute
 
 from .....display import counted, shorten
 from .....units import format_size, write_size
-from ...files.group_records import Group
-from ...files.parts import Part
+from ...capacity import Memory, memory_bytes
 from ...files.rows import Row
 from ..cluster_side import VALUE_BYTES_MAX
 from ..findings import Findings
@@ -76,7 +72,7 @@ class Survey:
     def __init__(
         self, settings: LimitSettings, findings: Findings, scratch: sqlite3.Connection
     ) -> None:
-        self.memory: Counter[int] = Counter()
+        self.memory: Memory = Counter()
         self.job_names: defaultdict[int, JobNames] = defaultdict(JobNames)
         self.largest_bytes = 0
         self.value_bytes_max = min(
@@ -121,7 +117,7 @@ class Survey:
         for row in rows:
             key_type, members = (row.part.type, row.part.members) if row.part else ("string", [])
             self.job_names[database].learn(row.key, key_type, members)
-            self._key_bytes += _memory_bytes(database, row)
+            self._key_bytes += memory_bytes(row, REDIS_PREFIXES[database])
             if row.is_last:
                 expires = row.ttl_ms is not None
                 keys.append((self._source, database, row.key, key_type, expires, self._key_bytes))
@@ -150,27 +146,3 @@ class Survey:
             )
             amounts[kind].add(1, size, name)
         return amounts
-
-
-def _part_bytes(part: Part) -> int:
-    actions = part.actions()
-    if part.groups and not isinstance(part.groups[0], Group):  # It continues an earlier part.
-        actions.insert(0, CreateGroup(part.groups[0].group, creates_stream=True))
-    collection = None
-    for action in actions:
-        collection, _ = execute(part.type, collection, action)
-    return len(collection or b"")
-
-
-def _memory_bytes(database: int, row: Row) -> int:
-    """Return how many bytes of ``cache.max_bytes`` a row would use.
-
-    Collection elements are measured with the store's own code.
-    """
-    size = len(row.value)
-    if row.part is not None:
-        size = _part_bytes(row.part)
-    if row.is_last:
-        size += RECORD_BYTES + len(REDIS_PREFIXES[database]) + len(row.key)
-        size += 0 if row.ttl_ms is None else DEADLINE_BYTES
-    return size
