@@ -18,6 +18,7 @@ URL = os.environ.get("JOBS_URL", "redis://127.0.0.1:7479/15")
 app = Celery("words", broker=URL, backend=URL)
 app.conf.task_acks_late = True  # the task of a worker that dies runs again
 app.conf.broker_channel_error_retry = True  # a worker outlasts a long outage
+app.conf.worker_prefetch_multiplier = 1  # a restart of the gateway repeats no short task
 
 
 def count_words(text: str) -> int:
