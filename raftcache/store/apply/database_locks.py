@@ -29,11 +29,11 @@ from raftcache.store.model.commands import (
 )
 from raftcache.store.model.records import Span, prefix_end
 from raftcache.store.model.results import Failure, Result
+from raftcache.store.state.held_pops import origin_of
 from raftcache.store.state.keyspace import Keyspace
 
 from .context import ExecutionContext, Handler
 from .exactly_once import execute_once
-from .unacknowledged_pops import origin_of
 
 RETRY_AFTER_MS: Final = 50
 

@@ -18,6 +18,7 @@ from raftcache.store.model.records import (
     with_lifetime,
 )
 from raftcache.store.model.results import Failure
+from raftcache.store.state.held_pops import origin_of
 from raftcache.store.state.keyspace import Keyspace
 from raftcache.store.state.open_transactions import (
     ALL_PAGES,
@@ -95,8 +96,9 @@ class TransactionView(StagedChanges):
             growth = 0  # Allowed in a full cache, because a deadline makes a key evictable.
         else:
             growth = size_of(key, record) - size_of(key, before)
-        # Flushing a database also drops its unacknowledged pops.
-        if not transaction.grow(key, growth) and (record or not key.startswith(HELD_PREFIX)):
+        # A flush or a push also changes the unacknowledged pops of its database.
+        is_held = key.startswith(HELD_PREFIX) and (record is None or origin_of(record) is not None)
+        if not transaction.grow(key, growth) and not is_held:
             raise AbortError("bad_request", "a key is in none of the `databases` of its `begin`")
         if transaction.counts_pages:
             self._count_elements(key, _collection_bytes(record), _collection_bytes(before))

@@ -4,52 +4,34 @@ The elements are stored in an ephemeral key under ``HELD_PREFIX``, which belongs
 the pop. Deleting that key acknowledges the pop. The elements are requeued on request, or when the
 session ends.
 
-The key's value is a list rather than a string, because the history does not keep the contents of
-collections. The first element is the encoded :class:`Origin`, and the popped elements follow.
-Clients can't write to such a list. These rules are part of command version 7.
+A client that pushes a popped element back has evidently received it. The end of the session then
+drops that element, or its key would have it twice. A request still requeues it, because the gateway
+knows that the client has not received it: the push came from another client.
+
+These rules are part of command version 7, and pushing back is part of version 11.
 """
 
+from collections.abc import Sequence
+from itertools import compress
 from typing import Final
 
 import msgspec
 
 from raftcache.common.process.progress import report_progress, with_progress
 from raftcache.operations import HELD_PREFIX
-from raftcache.store.collections.actions import (
-    CollectionType,
-    Push,
-    PutScores,
-    Ranks,
-    Slice,
-    WriteAction,
-)
+from raftcache.store.collections.actions import Push, PutScores, Replace, WriteAction
 from raftcache.store.collections.execute import execute
 from raftcache.store.collections.values import Collection
 from raftcache.store.model.records import Record, Span, prefix_end
+from raftcache.store.state.held_pops import Origin, elements_of, origin_of
 from raftcache.store.state.keyspace import Keyspace
 
-from .context import StagedChanges
+from .context import ExecutionContext, StagedChanges
+from .writes import replace_value
 
+PUSH_BACK_VERSION: Final = 11
 _UNACKNOWLEDGED: Final = Span(HELD_PREFIX, prefix_end(HELD_PREFIX))
-
-
-class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Where elements were popped, and when their key was due to expire.
-
-    With ``drop``, the elements are not requeued when the session ends.
-    """
-
-    key: bytes
-    type: CollectionType
-    last: bool
-    scores: list[float]
-    deadline_ms: int
-    ttl_ms: int
-    drop: bool
-
-
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode: Final = msgspec.msgpack.Decoder(Origin).decode
 
 
 def unacknowledged_list(origin: Origin, elements: list[bytes]) -> Collection:
@@ -60,13 +42,48 @@ def unacknowledged_list(origin: Origin, elements: list[bytes]) -> Collection:
     return popped
 
 
-def requeue(view: Keyspace | StagedChanges, popped: Record) -> int:
+def note_pushes(context: ExecutionContext, key: bytes, elements: Sequence[bytes]) -> None:
+    """For each element that was added to ``key``, set ``drop`` in the oldest pop that holds it."""
+    index = context.keyspace.table.held_pops
+    if not index or context.keyspace.command_version < PUSH_BACK_VERSION:
+        return
+    for element in with_progress(elements):
+        for _, held_key in index.find(key, element):
+            if _set_drop(context, held_key, key, element):
+                break
+
+
+def _set_drop(context: ExecutionContext, held_key: bytes, source: bytes, element: bytes) -> bool:
+    """Set ``drop`` for one element of a pop. Return False if the pop would not requeue it."""
+    popped = context.view.get(held_key)
+    if popped is None or not isinstance(popped.value, Collection):
+        return False
+    # The index lacks staged changes. Each version sets one flag, so this quickly skips such pops.
+    if popped.key_version >= popped.value.length:
+        return False
+    if (origin := origin_of(popped)) is None or origin.key != source:
+        return False
+    elements = elements_of(popped)
+    flags = origin.drop_flags(len(elements))
+    candidates = list(zip(elements, flags, strict=True))
+    if (element, False) not in candidates:
+        return False
+    flags[candidates.index((element, False))] = True
+    origin = msgspec.structs.replace(origin, drop=all(flags) or flags)
+    after, _ = execute("list", popped.value, Replace(0, _encode(origin)))
+    assert after is not None, "an element was replaced"
+    replace_value(context, held_key, after, popped)
+    return True
+
+
+def requeue(view: Keyspace | StagedChanges, popped: Record, *, is_requested: bool) -> int:
     """Requeue the elements of a pop and return their number. The caller removes the pop's key.
 
     The elements are dropped if their original key now has a different type, or would have expired.
+    Unless a request asks for the requeue, so are the elements with ``drop``.
     """
     origin = origin_of(popped)
-    if origin is None or not isinstance(popped.value, Collection):
+    if origin is None or (origin.drop is True and not is_requested):
         return 0
     before = view.get(origin.key)
     present = None if before is None else before.value
@@ -76,10 +93,12 @@ def requeue(view: Keyspace | StagedChanges, popped: Record) -> int:
         return 0
     if before is None and 0 < origin.deadline_ms <= view.time_ms:
         return 0
-    elements = execute("list", popped.value, Slice(Ranks(1)))[1].members or []
+    elements = elements_of(popped)
+    returns = [is_requested or not drop for drop in origin.drop_flags(len(elements))]
+    elements = list(compress(elements, returns))
     action: WriteAction = Push(elements[::-1], left=not origin.last)
     if origin.type == "zset":
-        action = PutScores(elements, origin.scores, only="new")
+        action = PutScores(elements, list(compress(origin.scores, returns)), only="new")
     after, _ = execute(origin.type, present, action)
     if after is not None and after is not present:
         lifetime = before or origin
@@ -93,10 +112,8 @@ def requeue(view: Keyspace | StagedChanges, popped: Record) -> int:
 def requeue_all(keyspace: Keyspace, keys: list[bytes]) -> None:
     """Requeue the unacknowledged pops among the keys of an ended session, newest first."""
     records = [keyspace.get(key) for key in with_progress(keys) if key.startswith(HELD_PREFIX)]
-    for popped in sorted(filter(None, records), key=lambda record: record.mod_rev, reverse=True):
-        origin = origin_of(popped)
-        if origin is not None and not origin.drop:
-            requeue(keyspace, popped)
+    for popped in sorted(filter(None, records), key=lambda record: record.create_rev, reverse=True):
+        requeue(keyspace, popped, is_requested=False)
 
 
 def drop_unacknowledged(view: Keyspace | StagedChanges, span: Span) -> None:
@@ -108,12 +125,3 @@ def drop_unacknowledged(view: Keyspace | StagedChanges, span: Span) -> None:
     ]
     if dropped:
         view.remove_all(dropped)
-
-
-def origin_of(popped: Record) -> Origin | None:
-    """Decode the origin of an unacknowledged pop. Return None if the record is not such a pop."""
-    value = popped.value
-    if not popped.session or not isinstance(value, Collection):
-        return None
-    first = execute("list", value, Slice(Ranks(0, 0)))[1].members
-    return _decode(first[0]) if first else None

@@ -6,18 +6,21 @@ import pytest
 
 from raftcache.storage.restore import end_sessions
 from raftcache.store.apply import flushes
-from raftcache.store.collections.actions import ELEMENTS_MAX, Pop
+from raftcache.store.collections.actions import ELEMENTS_MAX, Insert, Pop, Push
+from raftcache.store.model.commands import COMMAND_VERSION
+from raftcache.store.state import held_pops
 
 from .elements import Store, add_members, add_scores, push, read, write
 from .snapshots import restored, slices_of
+from .transaction_steps import begin, execute, step
 
 KEY = b"redis/0/jobs"
 ALL = [b"a", b"b", b"c", b"d"]
 
 
 class Holder(Store):
-    def __init__(self):
-        super().__init__()
+    def __init__(self, version=COMMAND_VERSION):
+        super().__init__(version=version)
         self.session = self.open_session(1_000)
         self.numbers = count(1)
         self(push(KEY, *ALL))
@@ -108,6 +111,114 @@ def test_a_member_returns_with_its_score_unless_it_was_added_again(store):
 
     found = store(read(b"z"))
     assert (found["members"], found["scores"]) == ([b"a", b"c", b"b"], [0, 3, 9])
+
+
+@pytest.mark.parametrize("how", ["close", "expiry", "restore"])
+@pytest.mark.parametrize("taken", [1, 2])
+def test_an_element_that_was_pushed_back_is_not_requeued(store, how, taken):
+    store.hold(b"1", taken)
+    store.hold(b"2")
+    store(push(KEY, b"a"))
+
+    store.end_session(how)
+
+    assert (store.members(KEY), store.held()) == ([b"b", b"c", b"d", b"a"], 0)
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        write(KEY, "list", Insert(b"d", b"a", after=True)),
+        write(b"redis/0/busy", "list", Pop(), target=KEY),
+        {"op": "txn", "then": [push(KEY, b"a")]},
+        {"op": "group", "do": [{"op": "group", "do": [push(KEY, b"a")]}]},
+    ],
+    ids=["insert", "move", "txn", "nested group"],
+)
+def test_any_addition_pushes_an_element_back_even_after_a_snapshot(store, request_):
+    store(push(b"redis/0/busy", b"a"))
+    store.hold(b"1")
+    store.machine = restored(slices_of(store.machine))
+
+    store(request_)
+    store.end_session("close")
+
+    assert store.members(KEY) == [b"b", b"c", b"d", b"a"]
+
+
+@pytest.mark.parametrize("ending", ["commit", "abort", "acknowledge"])
+def test_a_large_transaction_pushes_an_element_back_at_its_commit(store, ending):
+    store.hold(b"1")
+    begin(store)
+    execute(store, push(KEY, b"a"))
+    store.machine = restored(slices_of(store.machine))
+    if ending == "acknowledge":
+        store(op="delete", key=b"redis/held/1")
+
+    assert step(store, "abort" if ending == "abort" else "commit")["ok"]
+
+    assert store.held() == (ending != "acknowledge")
+    store.end_session("close")
+    assert store.members(KEY) == (ALL if ending == "abort" else [b"b", b"c", b"d", b"a"])
+
+
+def test_a_member_that_was_added_back_and_popped_again_is_not_requeued(store):
+    store(add_scores(b"z", {b"a": 1, b"b": 2}))
+    store.hold(b"1", 2, key=b"z", kind="zset")
+    store(add_scores(b"z", {b"a": 1}))
+    store(write(b"z", "zset", Pop()))
+
+    store.end_session("close")
+
+    found = store(read(b"z"))
+    assert (found["members"], found["scores"]) == ([b"b"], [2])
+
+
+@pytest.mark.parametrize("op", ["batch", "txn"])
+@pytest.mark.parametrize("pushes", [1, 2, 3])
+def test_each_push_accounts_for_one_of_several_equal_elements(store, op, pushes):
+    store(push(b"tokens", *[b"x"] * 4))
+    store.hold(b"1", key=b"tokens")
+    store.hold(b"2", 2, key=b"tokens")
+
+    store({"op": op, "ops" if op == "batch" else "then": [push(b"tokens", b"x")] * pushes})
+    store.end_session("close")
+
+    assert store.members(b"tokens") == [b"x"] * 4
+
+
+def test_an_element_is_requeued_after_other_writes(store):
+    store.hold(b"1", len(ALL))
+    store(write(KEY, "list", Push([b"a"], if_exists=True)))
+    store(push(b"redis/0/processing", b"a"))
+    store(push(KEY, b"new"))
+    assert not store(op="txn", then=[push(KEY, b"a"), add_members(KEY, b"x")])["ok"]
+
+    store.end_session("close")
+
+    assert store.members(KEY) == [*ALL, b"new"]
+
+
+def test_an_undelivered_element_is_requeued_although_an_equal_element_was_pushed(store):
+    store.hold(b"1")
+    store(push(KEY, b"a"))
+
+    store.give_back(b"1")
+
+    assert store.members(KEY) == [*ALL, b"a"]
+    assert not store.machine.keyspace.table.held_pops
+
+
+@pytest.mark.parametrize(("version", "elements_max"), [(10, 2), (COMMAND_VERSION, 1)])
+def test_a_push_leaves_a_large_pop_or_a_pop_of_version_10_alone(version, elements_max, monkeypatch):
+    monkeypatch.setattr(held_pops, "INDEXED_ELEMENTS_MAX", elements_max)
+    store = Holder(version)
+    store.hold(b"1", 2)
+    store(push(KEY, b"a"))
+
+    store.end_session("close")
+
+    assert store.members(KEY) == [*ALL, b"a"]
 
 
 def test_elements_return_to_the_key_that_had_them(store):

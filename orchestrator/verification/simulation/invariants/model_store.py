@@ -9,6 +9,7 @@ import math
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from itertools import compress
 from operator import eq, gt, lt, ne
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -21,10 +22,12 @@ from raftcache.store import machine
 from raftcache.store.apply import flushes
 from raftcache.store.apply.group_limits import ALL_OR_NOTHING_VERSION, can_all_be_staged
 from raftcache.store.apply.overdue_keys import redis_keys_in
+from raftcache.store.apply.unacknowledged_pops import PUSH_BACK_VERSION
 from raftcache.store.collections import actions
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 from raftcache.store.model.records import Span
+from raftcache.store.state.held_pops import INDEXED_ELEMENTS_MAX
 from raftcache.store.state.keyspace import NOTIFICATIONS_VERSION
 from raftcache.store.state.sessions import Sessions
 
@@ -86,7 +89,12 @@ class _Origin(NamedTuple):
     scores: list[float]
     deadline_ms: int
     ttl_ms: int
-    drop: bool
+    drop: bool | list[bool]
+
+
+def _held_list(origin: _Origin, popped: list[bytes]) -> ModelCollection:
+    elements = [msgspec.msgpack.encode(origin), *popped]
+    return ModelCollection("list", tuple((element, None) for element in elements))
 
 
 class RefusedError(Exception):
@@ -316,9 +324,11 @@ class ModelStore:
         """End a session; return how many keys were bound to it."""
         del self.sessions[session]
         bound = sorted(key for key, record in self.keys.items() if record.session == session)
-        for key in sorted(bound, key=lambda key: -self.keys[key].mod_rev):
-            if (origin := self._origin(key)) and not origin.drop:
-                self._put_back(origin, self._held(key))
+        for key in sorted(bound, key=lambda key: -self.keys[key].create_rev):
+            if (origin := self._origin(key)) and not all(dropped := self._dropped(key, origin)):
+                returns = [not drop for drop in dropped]
+                origin = origin._replace(scores=list(compress(origin.scores, returns)))
+                self._put_back(origin, list(compress(self._held(key), returns)))
         for key in bound:
             self._remove(key, kind)
         return len(bound)
@@ -507,7 +517,11 @@ class ModelStore:
         return value
 
     def _on_collection(self, command: c.CollectionRead | c.CollectionWrite) -> None:
-        self._store(command.key, self._execute(command, command.key))
+        after = self._execute(command, command.key)
+        is_changed = after is not self._collection(command.key, command.collection_type or "")
+        self._store(command.key, after)
+        if is_changed:
+            self._push_back(command.key, command.action)
 
     def _execute(
         self, command: c.CollectionRead | c.CollectionWrite, key: bytes
@@ -545,6 +559,7 @@ class ModelStore:
         self._store(command.target, grown)
         if not is_same_key:
             self._store(command.key, rest)
+            self._push_back(command.target, addition)
 
     def _pop(self, command: c.CollectionPop) -> None:
         key = next((key for key in (command.key, *command.others) if key in self.keys), command.key)
@@ -556,9 +571,7 @@ class ModelStore:
             popped, record = self._outcomes[-1], self.keys[key]
             place = (key, command.collection_type, command.action.last, popped.get("scores", []))
             origin = _Origin(*place, record.deadline_ms, record.ttl_ms, command.drop)
-            elements = [msgspec.msgpack.encode(origin), *popped["members"]]
-            held = ModelCollection("list", tuple((element, None) for element in elements))
-            self._put(command.hold, held, 0, 0, command.session)
+            self._put(command.hold, _held_list(origin, popped["members"]), 0, 0, command.session)
         self._store(key, after)
 
     def _give_back(self, command: c.CollectionReturn) -> None:
@@ -577,6 +590,37 @@ class ModelStore:
     def _held(self, key: bytes) -> list[bytes]:
         held = self._collection(key, "list")
         return [element for element, _ in held.elements[1:]] if held else []
+
+    def _dropped(self, key: bytes, origin: _Origin) -> list[bool]:
+        """Return for each held element whether the end of its session drops it."""
+        drop = origin.drop
+        return drop if isinstance(drop, list) else [drop] * len(self._held(key))
+
+    def _push_back(self, source: bytes, action: actions.Action) -> None:
+        """Let the end of a session drop the held elements that an action has added to their key."""
+        match action:
+            case actions.Push(elements=added) | actions.PutScores(members=added, only=None | "new"):
+                pass
+            case actions.Insert(element=element):
+                added = [element]
+            case _:
+                return
+        for element in added if self.version >= PUSH_BACK_VERSION else ():
+            self._drop_oldest(source, element)
+
+    def _drop_oldest(self, source: bytes, element: bytes) -> None:
+        held_keys = [key for key in self.keys if key.startswith(HELD_PREFIX)]
+        for key in sorted(held_keys, key=lambda key: self.keys[key].create_rev):
+            origin, held = self._origin(key), self._held(key)
+            if not origin or origin.key != source or len(held) > INDEXED_ELEMENTS_MAX:
+                continue
+            dropped = self._dropped(key, origin)
+            for position, each in enumerate(held):
+                if each == element and not dropped[position]:
+                    dropped[position] = True
+                    origin = origin._replace(drop=all(dropped) or dropped)
+                    self._replace(key, _held_list(origin, held))
+                    return
 
     def _put_back(self, origin: _Origin, elements: list[bytes]) -> int:
         """Return held elements, unless their key has expired or has another type; count them."""

@@ -57,13 +57,15 @@ class ModelTransaction(ModelStore):
 
     def execute(self, chunk: c.TransactionChunk, store: ModelStore) -> list[Result]:
         """Execute a chunk, and return the outcomes of its operations on collections."""
-        # Unacknowledged pops are outside the databases, but a flush drops them.
+        # Unacknowledged pops are outside the databases, but flushes and pushes change them.
+        self.keys = {key: self.keys[key] for key in self.keys if not _is_resolved(key, store)}
         held = {key for key in store.keys.keys() - self.changed if key.startswith(HELD_PREFIX)}
         self.keys |= {key: store.keys[key] for key in held}
         self._outcomes = []
         self.version = store.version
         for op in chunk.ops:
             self._apply_command(op)
+        held -= self.changed
         self.keys = {key: record for key, record in self.keys.items() if key not in held}
         self.states.append(dict(self.keys))
         return self._outcomes
@@ -222,6 +224,8 @@ class ModelWithTransactions(ModelStore):
         """
         record, begin_rev = transaction.keys.get(key), transaction.begin_rev
         exists = key in self.keys
+        if _is_resolved(key, self):
+            return
         if record is None or 0 < record.deadline_ms <= self.time_ms:
             is_new_expiry = record.create_rev > begin_rev if record else key in transaction.expired
             if exists:
@@ -232,10 +236,15 @@ class ModelWithTransactions(ModelStore):
         elif exists and record.mod_rev <= begin_rev:  # A new deadline takes no revision.
             self.keys[key] = record
         else:
-            self._put(key, record.value, record.deadline_ms)
+            self._put(key, record.value, record.deadline_ms, session=record.session)
             is_new = not exists or record.create_rev > begin_rev
             create_rev = self.rev if is_new else record.create_rev
             self.keys[key] = record._replace(mod_rev=self.rev, create_rev=create_rev)
+
+
+def _is_resolved(key: bytes, store: ModelStore) -> bool:
+    """Return whether a key is that of a pop which was acknowledged or requeued."""
+    return key.startswith(HELD_PREFIX) and key not in store.keys
 
 
 def _check_growth(store: StateMachine, number: int, deadlines: int) -> None:

@@ -87,6 +87,18 @@ def test_a_move_is_not_repeated(cluster, text):
     assert not held_keys(cluster)
 
 
+@pytest.mark.parametrize(
+    "text",
+    ["RPUSH jobs 1", "MULTI; HDEL holders 1; LPUSH jobs 1; EXEC", "LMOVE busy jobs LEFT LEFT"],
+)
+def test_an_element_that_another_connection_has_pushed_back_is_not_doubled(cluster, worker, text):
+    run(cluster.connect(JOBS), f"RPUSH busy 1; {text}")
+
+    end_session(cluster)
+
+    assert worker.ask("LRANGE", "jobs", 0, -1) == command(1)
+
+
 def test_only_the_last_pop_of_each_connection_returns(cluster):
     first, second = cluster.connect(JOBS), cluster.connect(JOBS)
     run(first, "RPUSH jobs 1 2 3 4 5 6; BLPOP jobs 0; BLPOP jobs 0; BLPOP jobs 0")
