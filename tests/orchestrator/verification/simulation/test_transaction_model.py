@@ -19,6 +19,10 @@ SESSION = c.OpenSession(60_000)
 EXPIRING = c.SetExpiring(key=A, value=b"1", ttl_ms=10)
 NUMBERED = c.IdempotentCommand(session=1, seq=1, ack=0, digest=0, op=c.Group((), (c.Incr(A, 1),)))
 TOO_LARGE = c.Append(B, b"long", offset=None, size_max=1)
+HELD = HELD_PREFIX + b"1"
+PUSH = c.CollectionWrite(A, "list", Push([b"token"]), quiet=False)
+POP = c.CollectionPop(A, "list", Pop(2), quiet=False, others=(), hold=HELD, session=1, drop=False)
+POPPED = [SESSION, PUSH, PUSH, POP]
 ALMOST_IDLE_MS = TRANSACTION_IDLE_MS - 1
 
 
@@ -57,6 +61,12 @@ LOGS = {
         c.CloseSession(1),
         COMMIT,
     ],
+    "elements that are pushed back": [*POPPED, PUSH, BEGIN, chunk(PUSH), COMMIT, c.CloseSession(1)],
+    "pop that is acknowledged before the commit": [
+        *POPPED,
+        *(BEGIN, chunk(PUSH), c.Delete(HELD), chunk(PUSH), COMMIT),
+    ],
+    "session that ends before the commit": [*POPPED, PUSH, BEGIN, chunk(PUSH), c.CloseSession(1)],
 }
 """The commands of each log. A number advances the time by that many milliseconds."""
 
