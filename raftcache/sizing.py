@@ -76,6 +76,27 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
         """The most log after the newest snapshot: twice the interval between two snapshots."""
         return max(2 * self.snapshot_wal_bytes, self.cache_bytes)
 
+    def held_bytes(self, data_bytes: int) -> int:
+        """Return the most memory beside a cache that has this much data.
+
+        It is for the entries that followers lack, and for the former values that a snapshot still
+        has to write. Both may also use a part of the memory that the cache leaves free.
+        """
+        free_bytes = max(0, self.cache_bytes - data_bytes)
+        log_bytes = max(self.log_bytes, data_bytes)
+        return min(max(log_bytes // 5, self.snapshot_wal_bytes) + free_bytes, log_bytes // 2)
+
+    @property
+    def least_held_bytes(self) -> int:
+        """The result of :meth:`held_bytes` for a full cache."""
+        return self.held_bytes(self.cache_bytes)
+
+    def release_bytes(self, *, has_disk: bool) -> int:
+        """Return the size of the process above which it returns freed memory to the system."""
+        data = self.cache_bytes + max(self.cache_bytes // 3, 4 * self._history_bytes)
+        usage = usage_table_bytes(self.eviction, self.cache_bytes)
+        return USUAL_PROCESS_BYTES + data + usage + (0 if has_disk else self.disk_bytes)
+
     @property
     def disk_bytes(self) -> int:
         """The most disk space."""

@@ -1,12 +1,7 @@
-"""Keeps the pauses for garbage collection and memory management short.
+"""Keeps the pauses for garbage collection short.
 
 The garbage collector never runs by itself. It ignores what a restart or a snapshot has
 loaded, and examines the rest when the loop is idle, or after a while in any case.
-
-The memory of a truncated log is returned to the system explicitly: freed blocks lie between used
-ones, so glibc returns few of them by itself. This takes about 0.1 ms for each megabyte, during
-which other threads can't allocate more than a few hundred bytes. So it is done often, in small
-portions (``log_trim``), and in the worker thread, because ctypes releases the interpreter lock.
 """
 
 import gc

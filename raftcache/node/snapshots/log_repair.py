@@ -133,7 +133,8 @@ class LogRepair:
         is_submitted = log.first_unsaved > log.last_index and state.new_base is None
         if not is_submitted or base[0] < log.base_index:
             return None
-        return state.hard_state, base, log.entries[base[0] - log.base_index :]
+        entries = [log.entry(index) for index in range(base[0] + 1, log.last_index + 1)]
+        return state.hard_state, base, entries
 
     def _run_check(self, wal: Wal, check: _Check) -> None:
         """Look at the files, and repair what can be repaired now, in the thread of the log."""

@@ -66,7 +66,7 @@ class LogTrimmer:
     @property
     def holds_much(self) -> bool:
         """Whether followers lack much more than the entries that stay in any case."""
-        return self._size_bytes > min(2 * self._applied_bytes, self.held_bytes_max // 2)
+        return self._size_bytes > min(2 * self._applied_bytes, self.held_bytes_max // 5)
 
     def on_applied(self, size_bytes: int) -> None:
         """Count an entry of this size that was just applied."""

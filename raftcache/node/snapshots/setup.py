@@ -56,5 +56,5 @@ class SnapshotSetup(msgspec.Struct, frozen=True):
     sizes: SnapshotSizes = SnapshotSizes()
     quick_start: bool = False
     """Whether to keep the replay short, however much that writes (``when_due``)."""
-    release_memory: Callable[[], None] | None = None
-    """Returns freed memory to the system, where the jobs run; None: that is not necessary."""
+    release_memory: Callable[[int], None] | None = None
+    """A ``MemoryRelease``, which runs as a job; None: that is not necessary."""

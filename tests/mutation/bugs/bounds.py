@@ -14,9 +14,9 @@ BOUND_BUGS = (
         "keeps in memory all entries that a follower lacks",
         "the log in memory is bounded with any node down",
         Edit(
-            "raftcache.node.snapshots.log_trim:LogTrimmer.__init__",
-            "self.held_bytes_max = held_bytes_max",
-            "self.held_bytes_max = 2**40",
+            "raftcache.node.snapshots.take:Snapshots._trim_log",
+            "self.log.held_bytes_max = held_bytes",
+            "self.log.held_bytes_max = 2**40",
         ),
     ),
     bug(

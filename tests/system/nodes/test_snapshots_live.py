@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from raftcache.storage.unloaded_entries import LOADED_BYTES
 from tests.support.nodes import Nodes, write_settings
 from tests.support.waiting import wait_until
 
@@ -68,6 +69,30 @@ def is_compacted(nodes: Nodes, name: str) -> bool:
         return False
     in_memory = status["last_index"] - status["sizes"]["log_entries"]
     return in_memory > 100 and not (nodes[name].directory / "wal-00000001.seg").exists()
+
+
+def test_nodes_apply_and_send_a_long_log_that_they_have_left_on_disk(tmp_path: Path) -> None:
+    count = 3 * LOADED_BYTES // 2 // len(VALUE)
+    with Nodes(tmp_path) as nodes:
+        nodes.start()
+        leader = nodes.wait_ready()
+        other, behind = nodes.followers()
+        nodes[behind].kill()
+        for number in range(count):
+            nodes.done(leader, "set", key=f"key-{number}", value=VALUE)
+        nodes[leader].kill()
+        nodes[other].kill()
+
+        nodes[leader].start()
+        sizes = wait_until(lambda: nodes.status(leader), "the start")["sizes"]
+        assert sizes["log_entries"] > count
+        assert sizes["log_bytes"] < count * len(VALUE) * 3 // 4
+        nodes[behind].start()
+        nodes[other].start()
+
+        nodes.wait_ready()
+        nodes.assert_equal_hashes()
+        assert nodes.done(behind, "get", key="key-0")["value"] == VALUE
 
 
 def test_a_lagging_node_gets_a_snapshot_after_an_interrupted_transfer(nodes: Nodes) -> None:

@@ -98,4 +98,5 @@ def test_the_bounds_of_disk_and_log_follow_the_limit():
     for size in (4 * GIB, 2 * MIB):
         limit(cluster, "none", size)
         cluster.run_until(lambda size=size: snapshots.sizing.cache_bytes == size)
-        assert snapshots.snapshots.log.held_bytes_max == snapshots.sizing.log_bytes // 2
+        log_bytes = snapshots.sizing.log_bytes
+        assert log_bytes // 4 < snapshots.snapshots.log.held_bytes_max <= log_bytes // 2

@@ -8,7 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
 from raftcache.node.requests import proposal_queue
-from raftcache.node.snapshots import download, flow_control
+from raftcache.node.snapshots import download, flow_control, take
 from raftcache.raft.messages import AppendEntries
 from raftcache.store.collections.actions import Pop, Push
 from tests.support.simulated_nodes import alarms, commit_index, configure, elected, keep_copies
@@ -43,6 +43,7 @@ class Writer:
         self.cluster = cluster
         self.sizing = cluster.running[0].server.snapshots.sizing
         self.disk_peak = self.memory_peak = 0
+        self.key_count = KEYS
         self._numbers = count()
 
     def write(self, rounds: int, **fields) -> set[str]:
@@ -50,7 +51,7 @@ class Writer:
         outcomes = set()
         for _ in range(rounds):
             leader = self.cluster.leader() or self.cluster.elect()
-            keys = [b"%d" % (next(self._numbers) % KEYS) for _ in range(4)]
+            keys = [b"%d" % (next(self._numbers) % self.key_count) for _ in range(4)]
             calls = [
                 self.cluster.request(leader, "set", key=key, value=VALUE, **fields) for key in keys
             ]
@@ -130,6 +131,98 @@ def test_leader_keeps_a_bounded_log_for_a_follower_that_is_down() -> None:
 
     held_bytes = writer.sizing.log_bytes // 2
     assert held_bytes // 2 < writer.memory_peak <= held_bytes + 16 * len(VALUE)
+
+
+def filled(nodes=3):
+    """Start a cluster whose cache is full, and much larger than its other bounds."""
+    sizes = {"cache_bytes": 1_024 * KIB, "slice_bytes": 16 * KIB, "chunk_bytes": 4 * KIB}
+    profile = msgspec.structs.replace(SMALL, nodes=nodes, eviction="allkeys-lru", **sizes)
+    writer, cluster, leader, followers = started(profile)
+    writer.key_count = 10**9
+    writer.write(64)
+    return writer, cluster, leader, followers
+
+
+def test_log_for_a_follower_and_former_values_take_a_fifth_of_a_full_cache() -> None:
+    writer, cluster, leader, (_, away) = filled()
+    server = cluster.process(leader).server
+    cluster.kill(away)
+    sizes = []
+
+    for _ in range(60):
+        writer.write(1)
+        taking = server.snapshots.snapshots.taking
+        former_bytes = taking.run.records.pre_image_bytes if taking else 0
+        sizes.append(server.raft.state.log.data_bytes + former_bytes)
+
+    cache_bytes = writer.sizing.cache_bytes
+    assert cache_bytes // 10 < max(sizes) <= cache_bytes // 5 + 8 * len(VALUE)
+
+
+def test_writes_wait_for_a_snapshot_whose_former_values_take_a_fifth_of_a_full_cache() -> None:
+    writer, cluster, leader, _ = filled(nodes=1)
+    process = cluster.process(leader)
+    assert cluster.ask(leader, "snapshot", admin=True, timeout_ms=60_000, within_ms=60_000)["ok"]
+    writer.write(1)
+    process.worker.paused = True
+    cluster.request(leader, "snapshot", admin=True, timeout_ms=60_000)
+
+    while writer.write(1, timeout_ms=200) == {"ok"}:
+        pass
+
+    former_bytes = process.server.snapshots.snapshots.taking.run.records.pre_image_bytes
+    assert 0 < former_bytes <= writer.sizing.cache_bytes // 10
+    process.worker.resume()
+    writer.write(1)
+    assert writer.write(5) == {"ok"}
+
+
+def test_follower_that_was_briefly_away_from_a_full_cache_needs_no_snapshot() -> None:
+    writer, cluster, leader, (_, away) = filled()
+    assert cluster.ask(leader, "snapshot", admin=True, timeout_ms=60_000, within_ms=60_000)["ok"]
+    installed = cluster.published[away, "snapshot_installed"]
+    cluster.kill(away)
+    for _ in range(5):
+        writer.write(1)
+        cluster.run_ms(1_000)
+
+    cluster.start(away)
+    cluster.run_until(lambda: commit_index(cluster, away) >= commit_index(cluster, leader))
+
+    assert cluster.published[away, "snapshot_installed"] == installed
+
+
+def test_follower_accepts_a_bounded_log_while_it_loads_a_snapshot() -> None:
+    writer, cluster, leader, (_, away) = filled()
+    cluster.kill(away)
+    writer.write(20)
+    cluster.start(away)
+    process = cluster.process(away)
+    state = process.server.raft.state
+    cluster.run_until(lambda: state.apply_paused, within_ms=60_000)
+    process.worker.paused = True
+
+    assert writer.write(20) == {"ok"}
+
+    held_bytes = writer.sizing.cache_bytes // 5
+    assert held_bytes // 2 < state.log.data_bytes <= held_bytes + 8 * len(VALUE)
+    process.worker.resume()
+    cluster.run_until(
+        lambda: commit_index(cluster, away) >= commit_index(cluster, leader), within_ms=60_000
+    )
+
+
+def test_writes_make_a_node_check_its_memory(monkeypatch) -> None:
+    writer, cluster, leader, _ = started(ALONE)
+    limits = []
+    monkeypatch.setattr(take, "MEMORY_CHECK_BYTES", 8 * len(VALUE))
+    snapshots = cluster.process(leader).server.snapshots.snapshots
+    snapshots._setup = msgspec.structs.replace(snapshots._setup, release_memory=limits.append)
+
+    writer.write(4)
+    cluster.run_ms(500)
+
+    assert set(limits) - {0} == {writer.sizing.release_bytes(has_disk=True)}
 
 
 def test_follower_whose_snapshot_hangs_stops_its_log_and_not_the_cluster() -> None:
