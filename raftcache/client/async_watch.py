@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
 from types import TracebackType
 from typing import Any, Self
 
@@ -11,6 +10,7 @@ from raftcache.errors import Unreachable
 from .connections.asyncio.batching import ONE_DEADLINE_MS
 from .connections.asyncio.transport import AsyncTransport
 from .requests.clock import left_s, now_ms
+from .requests.interruptions import suppress_unless_interrupted
 from .requests.records import Event
 from .requests.value_codecs import Seconds, V
 from .watch import POLL_MS, REPLY_MS, RETRIED, Cursor, WatchBase
@@ -107,7 +107,7 @@ class AsyncWatch(WatchBase[V]):
         """Start in the background, and be one of the client's ``unstarted`` watches until then."""
         self._unstarted = unstarted
         unstarted.add(self)
-        with suppress(RuntimeError):  # no event loop of the client is running
+        with suppress_unless_interrupted(RuntimeError):  # no event loop of the client is running
             self._starting(self._timeout_ms)
 
     async def _await_start(self, deadline_ms: float) -> None:

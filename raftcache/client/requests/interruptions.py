@@ -27,7 +27,7 @@ def raise_if_interruption(error: BaseException) -> None:
 
 
 @contextmanager
-def suppress_unless_interrupted(*kinds: type[Exception]) -> Iterator[None]:
+def suppress_unless_interrupted(*kinds: type[BaseException]) -> Iterator[None]:
     """Suppress these exceptions, unless they come from a signal handler."""
     try:
         yield

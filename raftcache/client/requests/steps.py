@@ -49,13 +49,6 @@ class Await(msgspec.Struct, frozen=True):
     result: Awaitable[Any]
 
 
-class KeptWatch:
-    """Has no effect, because waits share one connection."""
-
-    def close(self) -> None:
-        """Do nothing."""
-
-
 class Changed(msgspec.Struct, frozen=True):
     """Step: wait for a change of a key, or of a prefix, from a revision on.
 
@@ -67,7 +60,6 @@ class Changed(msgspec.Struct, frozen=True):
     prefix: bytes | None = None
     seconds: float = math.inf
     """The timeout."""
-    kept: KeptWatch | None = None
 
 
 Step: TypeAlias = RequestSpec[Any] | Within | NeedSession | Pause | Await | Changed

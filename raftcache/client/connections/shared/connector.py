@@ -9,6 +9,7 @@ import zmq
 
 from raftcache.client.forks import RenewedAfterFork
 from raftcache.client.requests.clock import now_ms, now_s
+from raftcache.client.requests.interruptions import raise_if_interruption
 from raftcache.common.network.address_family import Resolver, needs_ipv6
 
 from .threads import original, start
@@ -35,7 +36,8 @@ class _SharedResolver(Resolver, RenewedAfterFork):
     def _start(self, function: Callable[[], None], name: str) -> None:
         try:
             start(function, name, once=True)
-        except RuntimeError:  # Python 3.12.0 to 3.12.2 start no thread at exit.
+        except RuntimeError as error:  # Python 3.12.0 to 3.12.2 start no thread at exit.
+            raise_if_interruption(error)
             if not sys.is_finalizing():  # then the last known address is used
                 function()
 

@@ -11,6 +11,7 @@ from typing import Final
 
 import zmq
 
+from raftcache.client.requests.interruptions import raise_if_interruption
 from raftcache.common.system.client_sockets import DESCRIPTORS_PER_CONNECTION, descriptor_limit
 
 FOR_CONTEXT: Final = 16
@@ -60,7 +61,8 @@ def are_free(count: int) -> bool:
     for number in reversed(range(limit)):
         try:
             os.get_inheritable(number)
-        except OSError:
+        except OSError as error:
+            raise_if_interruption(error)
             count -= 1
             if count == 0:
                 return True
