@@ -13,6 +13,7 @@ import pytest
 
 from orchestrator.hosting.config.spec import PORT_BAND
 from orchestrator.hosting.processes.ports import reserve_ports
+from tests.support import pages
 from tests.support.effort import scaled
 from tests.support.lua import needs_lua
 from tests.support.macos import make_macos_python, running_imitation
@@ -24,6 +25,7 @@ from tests.support.skips import needs_linux
 pytest_plugins = ["tests.support.installed"]
 pytestmark = pytest.mark.processes
 
+README = ROOT / "README.md"
 SHOWN_BASE = 7400
 SHOWN_PORT = re.compile(r"\b7[456]\d\d\b")
 PATIENT = {"heartbeat: 50ms": "heartbeat: 100ms", "150ms-300ms": "1s-2s"}
@@ -68,11 +70,16 @@ class Reader:
             programs = installed
         self._environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
         self._environment.pop("PYTHONPATH", None)
-        shown = (ROOT / "cluster.yaml").read_text()
-        for quick, patient in PATIENT.items():
-            assert quick in shown
-            shown = shown.replace(quick, patient)
-        (folder / "cluster.yaml").write_text(self.adapted(shown))
+        self.save("cluster.yaml", (ROOT / "cluster.yaml").read_text())
+
+    def save(self, name: str, text: str) -> None:
+        """Write a file. A cluster gets the ports of this folder, and patient timeouts."""
+        if name == "cluster.yaml":
+            for quick, patient in PATIENT.items():
+                assert quick in text
+                text = text.replace(quick, patient)
+            text = self.adapted(text)
+        (self.folder / name).write_text(text)
 
     def adapted(self, text: str) -> str:
         """Return a text of the documentation with the ports and names of this folder."""
@@ -159,12 +166,34 @@ def test_documented_commands_work_with_the_installed_package(
 def test_the_commands_of_the_readme_work_in_imitated_macos(tmp_path: Path, base_port: int) -> None:
     programs = make_macos_python(tmp_path / "macos")
 
-    follow_all(ROOT / "README.md", Reader(tmp_path, base_port, installed=programs))
+    follow_all(README, Reader(tmp_path, base_port, installed=programs))
+
+
+def test_the_scenario_and_the_script_of_the_readme_print_what_it_shows(
+    tmp_path: Path, base_port: int
+) -> None:
+    """A busy host adds lines anywhere, so each line of the page is looked up by itself."""
+    [(command, shown)] = [step for block in blocks(README) for step in steps(block.text)]
+    [script] = [text for text in pages.programs(README) if "Cluster" in text]
+    reader = Reader(tmp_path, base_port, installed=None)
+    reader.save("script.py", script)
+
+    with reading(README, reader):
+        reader.call("bin/cluster up")
+        played = reader.type(command)
+        scripted = reader.type("python script.py")
+
+    printed = plain(played.stdout)
+    lines = [line for line in shown.splitlines() if line.strip() != "..."]
+    assert played.returncode == 0, played.stdout
+    assert [line for line in lines if plain(line) not in printed] == [], played.stdout
+    assert (scripted.returncode, plain(scripted.stdout)) == (0, "n0 leads now")
 
 
 @needs_lua
-def test_the_celery_example_of_the_readme_gets_all_results(tmp_path: Path, base_port: int) -> None:
-    [example] = [block.text for block in blocks(ROOT / "README.md") if "shop.py" in block.text]
+def test_the_celery_example_of_the_guide_gets_all_results(tmp_path: Path, base_port: int) -> None:
+    guide = ROOT / "docs/guides/jobs.md"
+    [example] = [block.text for block in blocks(guide) if "shop.py" in block.text]
     clean_up = "trap 'kill $! || true; bin/cluster down' EXIT"
 
     done = Reader(tmp_path, base_port, installed=None).type(f"{clean_up}\n{example}wait")
@@ -174,12 +203,19 @@ def test_the_celery_example_of_the_readme_gets_all_results(tmp_path: Path, base_
 
 
 def follow_all(page: Path, reader: Reader) -> None:
-    for name, text in files(page):
-        (reader.folder / name).write_text(text)
-    try:
+    with reading(page, reader):
         for block in blocks(page):
             if block.is_run:
                 reader.follow(block)
+
+
+@contextlib.contextmanager
+def reading(page: Path, reader: Reader) -> Iterator[None]:
+    """Save the files of a page, and stop its cluster at the end."""
+    for name, text in files(page):
+        reader.save(name, text)
+    try:
+        yield
     finally:
         with contextlib.chdir(reader.folder):
             run_here("down")

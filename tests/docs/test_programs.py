@@ -90,7 +90,7 @@ def test_req_client_does_not_call_a_write_refused_after_an_unknown_attempt(req_c
 
 @pytest.mark.feature("quick start")
 def test_readme_program_runs(raft_cluster: RaftCluster, capsys) -> None:
-    [program] = [text for text in programs(ROOT / "README.md") if "raftcache" in text]
+    [program] = [text for text in programs(ROOT / "README.md") if "Client" in text]
 
     exec(program.replace("local(", "local(timeout=120, "), {})  # noqa: S102 - our own page
 

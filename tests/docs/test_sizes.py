@@ -3,6 +3,7 @@
 import re
 
 import pytest
+import yaml
 
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.example import example
@@ -10,12 +11,14 @@ from orchestrator.hosting.config.memory_fit import cluster_need, first_file, nod
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import SETTINGS
 from orchestrator.hosting.render.sizes import disk_bytes, gateway_memory_mib, memory_bytes
-from raftcache.settings import KIB, MIB
+from raftcache.settings import GIB, KIB, MIB
 from raftcache.sizing import GATEWAY_CLIENT_BYTES, gateway_memory_bytes
 from tests.support.host_memory import imitate_container
+from tests.support.pages import files
 from tests.support.paths import ROOT
 
 SHIPPED = parse_spec(example().encode()).spec
+README = (ROOT / "README.md").read_text()
 
 
 def test_sizes_of_the_shipped_file() -> None:
@@ -47,6 +50,22 @@ def test_sizes_in_a_container(monkeypatch, tmp_path, gib) -> None:
     assert (
         f"| {gib} GiB | {spec.cache_bytes // MIB:,} MiB | {spec.value_bytes // MIB} MiB |" in page
     )
+
+
+def test_memory_of_a_full_cluster_in_the_readme() -> None:
+    assert f"shipped {SHIPPED.cache_bytes / GIB:g} GiB cache" in README
+    assert f"about {cluster_need(SHIPPED) / GIB:.1f} GiB" in README
+
+
+def test_settings_in_the_readme_are_those_of_the_shipped_file() -> None:
+    shown = yaml.safe_load(dict(files(ROOT / "README.md"))["cluster.yaml"])
+    shipped = yaml.safe_load(example())
+
+    for name, value in shown.items():
+        if isinstance(value, dict):
+            assert value.items() <= shipped[name].items()
+        else:
+            assert value == shipped[name]
 
 
 def test_memory_of_a_gateway() -> None:
