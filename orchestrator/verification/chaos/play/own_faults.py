@@ -124,4 +124,5 @@ class PlayReadiness(Readiness):
             and not is_cut(cuts, node.name, view.leader or "")
         ]
         # A leader that has just been cut off does not know it yet.
-        return replace(view, nodes=nodes, leader=view.leader if len(nodes) >= view.quorum else None)
+        has_majority = sum(node.voter for node in nodes) >= view.quorum
+        return replace(view, nodes=nodes, leader=view.leader if has_majority else None)

@@ -1,0 +1,3 @@
+from tests.support.described_cluster import described
+
+__all__ = ["described"]
