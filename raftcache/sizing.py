@@ -37,9 +37,9 @@ GATEWAY_TRANSACTION_BYTES: Final = 512 * MIB
 GATEWAY_LUA_BYTES: Final = (40 * 40 + 2 * 384) * MIB
 """The Lua processes of all roles, of which two run a script that carries or returns 64 MiB."""
 USUAL_PROCESS_BYTES: Final = 64 * MIB
-USUAL_GATEWAY_BYTES: Final = 96 * MIB
+USUAL_GATEWAY_BYTES: Final = 64 * MIB
 """The measured peaks of a node without its data, and of a gateway, with a few busy clients."""
-USUAL_FRAGMENTS_BYTES: Final = 96 * MIB
+USUAL_FRAGMENTS_BYTES: Final = 256 * MIB
 """The allowance for memory that stays allocated when large values replace small values."""
 
 
@@ -111,8 +111,8 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
     def memory_bytes(self, *, nodes: int, clients: int, has_disk: bool = True) -> int:
         """Return the most memory with this many nodes and client connections.
 
-        The term for the log covers a start, which reads it, and otherwise the entries that are
-        kept for followers together with the former values that a snapshot still has to write.
+        The term for the log covers entries that are not applied yet, and otherwise the entries that
+        are kept for followers together with the former values that a snapshot still has to write.
         """
         data = (self.cache_bytes + self.log_bytes) * 5 // 4  # with what the allocator wastes
         queues = QUEUED_REQUESTS * self.request_bytes + (nodes - 1) * PEER_BYTES
@@ -127,8 +127,8 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
 
         This is no bound. It follows the measurements in docs/internals/operations.md.
         """
-        data = self.snapshot_bytes * 7 // 4 + self.snapshot_wal_bytes
-        data += min(self.cache_bytes, USUAL_FRAGMENTS_BYTES)
+        data = self.cache_bytes * 11 // 8 + self._history_bytes + self.snapshot_wal_bytes
+        data += min(self.cache_bytes // 2, USUAL_FRAGMENTS_BYTES)
         usage = usage_table_bytes(self.eviction, self.cache_bytes)
         return USUAL_PROCESS_BYTES + data + usage + (0 if has_disk else self.disk_bytes)
 

@@ -1,4 +1,4 @@
-"""Draws the chart of the README from the runs of Celery in benchmarks.md.
+"""Draws the chart of the guide to job queues from the runs of Celery in benchmarks.md.
 
 .venv/bin/python -m bin.references.sentinel_chart
 """

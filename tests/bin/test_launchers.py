@@ -235,7 +235,7 @@ def test_a_python_that_can_install_all_wheels_is_preferred(machine, first, secon
 
 
 def test_an_environment_inside_venv_may_be_created_first_and_is_kept(machine: Machine) -> None:
-    """The README creates one for Celery."""
+    """The guide to job queues creates one for Celery."""
     machine.add_python()
     nested = machine.project / ".venv" / "celery"
     venv.create(nested, symlinks=True)

@@ -20,15 +20,15 @@ from .spec import Spec
 from .table import SETTINGS
 from .validation import read_file
 
-SUPERVISION_BYTES: Final = 96 * MIB
-"""supervisord, `up --foreground`, and one further command."""
+SUPERVISION_BYTES: Final = 64 * MIB
+"""supervisord and `up --foreground`."""
 CACHE_STEP_BYTES: Final = 8 * MIB
 """A chosen size of the cache is a multiple of this."""
 VALUES_IN_CACHE: Final = 32
 """`limits.value` is lowered until the cache has room for this many values, but not below 1 MiB."""
 CGROUP_PERCENT: Final = 95
 HOST_PERCENT: Final = 80
-"""The share of the memory that chosen sizes need. The rest is for the kernel and other programs."""
+"""The share of the memory that chosen sizes need. The rest is for the kernel and for commands."""
 BULK_WRITES_BYTES: Final = GIB
 """With less memory, one large pipeline or transaction can use it up, however small the cache is."""
 
