@@ -55,6 +55,10 @@ class LossyNode(MemoryNode):
         self.lost = []
         super().__init__(*arguments, **settings)
 
+    def count_distinct(self, start):
+        """Count the requests from the position ``start`` on, without their retries."""
+        return len({repr(_content(request)) for request in self.requests[start:]})
+
     def lose_request(self, position):
         """Drop the request at ``position``, counted from now, and all its retries.
 

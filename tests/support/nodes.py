@@ -15,11 +15,13 @@ import zmq
 from orchestrator.hosting.processes.ports import reserve_ports
 from raftcache.raft.configuration import Member, bootstrap_configuration, server_id_of
 from raftcache.settings import Durability
+from raftcache.status import Status
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.identity import Identity
 from tests.support.paths import ROOT
 
 from .link import Link
+from .settling import settle_nodes
 from .waiting import BOUND_S, wait_until
 
 Reply = dict[str, Any]
@@ -28,6 +30,7 @@ ANSWER_MS = int(BOUND_S * 1_000)
 HOST = "127.0.0.1"
 _TEMPORARY_ERRORS = {"no_leader", "not_leader", "timeout", "overloaded"}
 """The errors during an election, and before a new cluster has enabled all operations."""
+_LONG_ELECTION_TIMEOUT = {"election_timeout_min_ms": 1_000, "election_timeout_max_ms": 2_000}
 SEGMENT_BYTES = 2 * 1024 * 1024
 
 
@@ -113,7 +116,9 @@ class Nodes:
         durability: Durability = "fsync",
         limits: dict[str, int] | None = None,
         linked: bool = False,
+        stable_leader: bool = False,
     ) -> None:
+        """``stable_leader`` has the effect of ``STABLE_LEADER`` in tests/support/shell.py."""
         self.folder = folder
         self.cluster_id = random.randbytes(16).hex()
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
@@ -161,6 +166,7 @@ class Nodes:
                 "admin_endpoint": f"ipc://{folder}/{member.node_id}.admin",
                 "storage": {"durability": durability, "segment_bytes": SEGMENT_BYTES},
                 "limits": limits or {},
+                **(_LONG_ELECTION_TIMEOUT if stable_leader else {}),
             }
             settings = folder / f"{member.node_id}.json"
             node = self.by_name[member.node_id] = Node(member.node_id, settings, values)
@@ -197,11 +203,21 @@ class Nodes:
         return [node.client_endpoint for node in self]
 
     def start(self) -> None:
-        """Start every node that has no process, and wait until all work."""
+        """Start every node that has no process, and wait until all work.
+
+        A new cluster also settles. Later, the clients of a test may keep it from that.
+        """
+        is_new = all(node.process is None for node in self)
         for node in self:
             if not node.is_running():
                 node.start()
         self.wait_ready()
+        if is_new:
+            self.settle()
+
+    def settle(self) -> None:
+        """Wait until the nodes have finished their work in the background."""
+        settle_nodes(lambda: [Status.of(self.status(node.name) or {}) for node in self])
 
     def kill(self) -> None:
         """Kill all nodes at the same moment."""

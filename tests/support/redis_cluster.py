@@ -37,8 +37,6 @@ COMMAND_SECONDS = 48
 _NEVER_EVICT = f"redis/{JOBS}/"
 _DAY_MS = 24 * 60 * 60 * 1_000
 _STEPS_MAX = 100
-_SETTLING_TURNS = 50
-"""More iterations of the event loop than a command needs to pass through the gateway."""
 
 
 def send(wire, text):
@@ -89,6 +87,14 @@ def names_in(request):
     """Return the keys of the operations in a request, without the prefix of their database."""
     keys = [operation["key"] for operation in operations_in(request) if "key" in operation]
     return [key.rpartition(b"/")[2].decode(errors="replace") for key in keys]
+
+
+async def _until_idle():
+    """Let the event loop run until no callback is ready, and no socket has an event."""
+    loop = asyncio.get_running_loop()
+    await asyncio.sleep(0)
+    while loop._ready:  # noqa: ASYNC110 - the loop has no event for this
+        await asyncio.sleep(0)
 
 
 class Cluster(ExitStack):
@@ -145,8 +151,7 @@ class Cluster(ExitStack):
 
     def forget_requests(self):
         """Clear the recorded requests, including retries that are still on their way."""
-        client = self.gateway._gateway._redis._state.backend.client
-        self.gateway.run(client.ping(self.node.endpoint))  # The node answers in order.
+        self._ping()
         self.node.requests.clear()
 
     def record_replies(self, matches):
@@ -239,13 +244,23 @@ class Cluster(ExitStack):
     # The gateway's time
 
     def settle(self):
-        """Let the gateway run until it is only waiting for timers or for the node's replies."""
+        """Wait until the gateway is idle, and only retries may be on their way.
 
-        async def take_turns():
-            for _ in range(_SETTLING_TURNS):
-                await asyncio.sleep(0)
+        The gateway then waits only for timers, for scripts, and for requests that the node holds.
+        """
+        start, known = len(self.node.requests), 0
+        for _ in range(_STEPS_MAX):
+            for _ in range(2):  # A reply that the first ping waits for may cause a request.
+                self.gateway.run(_until_idle())
+                self._ping()
+            before, known = known, self.node.count_distinct(start)
+            if known == before:
+                return
 
-        asyncio.run_coroutine_threadsafe(take_turns(), self.gateway._loop).result(BOUND_S)
+    def _ping(self):
+        """The node answers in order, so it has then handled all earlier requests."""
+        client = self.gateway._gateway._redis._state.backend.client
+        self.gateway.run(client.ping(self.node.endpoint))
 
     def advance(self, seconds, meanwhile=lambda: None):
         """Advance the clock of the gateway, as if it had stalled. The node's time stands still."""

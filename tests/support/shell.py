@@ -22,10 +22,14 @@ from orchestrator.hosting.processes.ports import reserve_ports
 from orchestrator.hosting.processes.process import processes_of_run
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from tests.support.paths import ROOT
+from tests.support.settling import settle
 from tests.support.waiting import BOUND_S, wait_until
 
 SMALL_LOG = "storage: {segment: 256KiB}\n"
 """For cluster.yaml. Each new node writes a whole segment, which is slow at the default size."""
+STABLE_LEADER = "raft: {election_timeout: 1s-2s}\n"
+"""For cluster.yaml, so that a busy host causes no election. The first election takes a second
+longer, and so does a failover after a pause or a partition, but not after a kill."""
 _ANY_PORTS = "base_port: auto"
 _COMMAND_LINE = ("-P", "-m", "orchestrator.cli")
 
@@ -193,10 +197,11 @@ class Shell:
 
 @contextlib.contextmanager
 def cluster_in(folder: Path, yaml: str, *options: str) -> Iterator[Shell]:
-    """Run a cluster for a block; ``options`` are those of `up`."""
+    """Run a cluster for a block, which begins when it has settled. ``options`` go to `up`."""
     shell = Shell(folder, yaml)
     try:
         shell.document("up", *options)
+        settle(Cluster.at(folder / "cluster.yaml"))
         yield shell
     finally:
         shell.end()

@@ -29,12 +29,11 @@ async def async_wait_until(condition: Callable, what: str = "", seconds: float =
         await asyncio.sleep(0.002)
 
 
-def await_replication(cluster) -> None:
-    """Wait until all nodes have the last write. Its reply proves that only for a majority."""
-    wait_until(
-        lambda: len({node.applied for node in cluster.status().nodes}) == 1,
-        "all nodes have the last write",
-    )
+def wait_for_count(count: Callable[[], int], wanted: int, what: str = "") -> None:
+    """Wait until ``count`` reaches ``wanted``. Each increase renews the time limit."""
+    reached = count()
+    while reached < wanted:
+        reached = wait_until(lambda last=reached: (now := count()) > last and now, what)
 
 
 def _check_deadline(deadline: float, seconds: float, what: str, condition: Callable) -> None:

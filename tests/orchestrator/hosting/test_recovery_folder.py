@@ -14,8 +14,8 @@ from orchestrator.hosting.lifecycle import new_cluster, recover, recovery_folder
 from orchestrator.hosting.lifecycle.recovery_folder import undo_outdated_recovery
 from orchestrator.hosting.lifecycle.recovery_space import missing_space
 from raftcache.storage.files import OsFiles
+from tests.support.settling import settle
 from tests.support.shell import SMALL_LOG, cluster_in
-from tests.support.waiting import await_replication
 
 pytestmark = pytest.mark.processes
 
@@ -36,7 +36,7 @@ def original(tmp_path_factory):
     """The nodes of a stopped cluster. Only n1 and n2 have the key `late`."""
     with cluster_in(tmp_path_factory.mktemp("original"), SMALL_LOG + "base_port: auto\n") as shell:
         shell.document("set", "early", "1")
-        await_replication(Cluster.at(shell.folder / "cluster.yaml"))
+        settle(Cluster.at(shell.folder / "cluster.yaml"))
         shell.document("stop", "n3")
         shell.document("set", "late", "1")
     return shell.folder / ".cluster/nodes"

@@ -47,8 +47,9 @@ from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import Set as SetCommand
 from raftcache.store.model.commands import encode_commands
 from raftcache.store.state.keyspace import Keyspace
+from tests.support.settling import settle
 from tests.support.shell import SMALL_LOG, run_here
-from tests.support.waiting import BOUND_S, await_replication, wait_until
+from tests.support.waiting import BOUND_S, wait_until
 
 KEYS = 50
 
@@ -359,7 +360,7 @@ def test_the_log_of_the_last_node_with_data_can_be_saved(tmp_path: Path) -> None
         cluster, paths = site.cluster, site.cluster.paths
         with Client(list(site.endpoints.values()), timeout=BOUND_S) as client:
             client.set("kept", "value")
-        await_replication(cluster)
+        settle(cluster)
         cluster.down()
         for lost in ("n1", "n3"):
             shutil.rmtree(paths.data(lost))

@@ -20,9 +20,10 @@ from raftcache.client import Client
 from raftcache.errors import StorageError
 from raftcache.storage.wal_format import SECTOR_BYTES
 from tests.support.damaged_folders import flipped
+from tests.support.settling import settle
 from tests.support.shell import cluster_in
 from tests.support.views import FixedStatuses
-from tests.support.waiting import BOUND_S, await_replication, wait_until
+from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
 
@@ -46,7 +47,7 @@ class Operator:
     def compact_logs(self):
         while list(self.paths.nodes.glob("n?/wal-00000001.seg")):
             self.write()
-        await_replication(self.cluster)
+        settle(self.cluster)
 
     def damage(self, pattern):
         files = list(self.paths.nodes.glob(pattern))
@@ -100,7 +101,7 @@ def operator(shared, monkeypatch):
         shared.document("up", "--wipe")
     operator = Operator(shared)
     operator.write()
-    await_replication(operator.cluster)
+    settle(operator.cluster)
     return operator
 
 
@@ -240,9 +241,9 @@ def test_a_node_starts_with_an_old_copy_of_its_folder(tmp_path, is_third_damaged
         folder = operator.paths.data(name)
         shutil.copytree(folder, tmp_path / "copy")
         operator.write()
-        await_replication(operator.cluster)
+        settle(operator.cluster)
         operator.write()
-        await_replication(operator.cluster)
+        settle(operator.cluster)
         operator.cluster.kill(name)
         shutil.rmtree(folder)
         (tmp_path / "copy").rename(folder)

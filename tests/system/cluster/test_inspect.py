@@ -21,13 +21,13 @@ from raftcache.limits import KEY_BYTES_MAX
 from raftcache.monitoring.inspection import topics
 from tests.support import hidden_problems as hidden
 from tests.support.job_keys import push_job
-from tests.support.shell import SMALL_LOG, cluster_in
+from tests.support.shell import SMALL_LOG, STABLE_LEADER, cluster_in
 from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
 
 CLIENT = f"{os.uname().nodename}:{os.getpid()}"
-SETTINGS = "base_port: auto\ncache: {never_evict: [15]}\n"
+SETTINGS = STABLE_LEADER + "base_port: auto\ncache: {never_evict: [15]}\n"
 
 
 @pytest.fixture(scope="module")

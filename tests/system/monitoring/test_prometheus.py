@@ -19,6 +19,8 @@ from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import Client, Conflict
 from tests.support.paths import ROOT
 from tests.support.programs import program
+from tests.support.settling import settle
+from tests.support.shell import STABLE_LEADER
 from tests.support.waiting import wait_until
 
 DOCS = ROOT / "docs" / "monitoring"
@@ -41,8 +43,9 @@ def gateway() -> Iterator[int]:
     """The port of a gateway, with a cluster of which one node is stopped."""
     port = free_port()
     shape = f"gateway: {{http: '127.0.0.1:{port}'}}\ncache: {{never_evict: [15]}}\n"
-    with TemporaryCluster(shape=shape) as cluster:
+    with TemporaryCluster(shape=shape + STABLE_LEADER) as cluster:
         cluster.up()
+        settle(cluster.cluster)
         view = cluster.cluster.wait("ready", seconds=60)
         stopped = next(node.name for node in view.nodes if node.name != view.leader)
         cluster.cluster.stop(stopped)

@@ -16,7 +16,7 @@ def nodes(tmp_path):
 
 @pytest.fixture(scope="module")
 def targets(tmp_path_factory):
-    with Nodes(tmp_path_factory.mktemp("targets"), limits=LIMITS) as nodes:
+    with Nodes(tmp_path_factory.mktemp("targets"), limits=LIMITS, stable_leader=True) as nodes:
         nodes.start()
         names = {"leader": nodes.leader(), "follower": nodes.followers()[0]}
         yield {role: Target(nodes, name) for role, name in names.items()}

@@ -20,10 +20,11 @@ WRITES, VALUE_BYTES = 25, 200_000
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
-    with Nodes(tmp_path_factory.mktemp("crowd"), limits={"clients": CLIENTS}) as nodes:
+    folder = tmp_path_factory.mktemp("crowd")
+    with Nodes(folder, limits={"clients": CLIENTS}, stable_leader=True) as nodes:
         for node in nodes:
             node.start(("-m", "tests.system.nodes.few_descriptors", str(DESCRIPTORS)))
-        nodes.wait_ready()
+        nodes.settle()
         yield nodes
 
 

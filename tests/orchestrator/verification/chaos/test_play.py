@@ -30,8 +30,8 @@ from raftcache import Client
 from raftcache.errors import OverQuota
 from raftcache.monitoring.play import read_play
 from tests.support.reports import embedded
-from tests.support.shell import SMALL_LOG, Shell
-from tests.support.waiting import BOUND_S, wait_until
+from tests.support.shell import SMALL_LOG, cluster_in
+from tests.support.waiting import BOUND_S, wait_for_count, wait_until
 
 pytestmark = pytest.mark.processes
 
@@ -69,19 +69,15 @@ class Site:
 
     def await_writes(self, count=150):
         wanted = self.client.range("").at_rev + count
-        wait_until(lambda: self.client.range("", limit=1).at_rev >= wanted)
+        wait_for_count(lambda: self.client.range("", limit=1).at_rev, wanted, "the load writes")
 
 
 @contextmanager
 def running(folder, settings):
-    shell = Shell(folder, f"base_port: auto\n{settings}")
-    try:
-        shell.document("up")
+    with cluster_in(folder, f"base_port: auto\n{settings}") as shell:
         site = Site(shell)
         with site.client:
             yield site
-    finally:
-        shell.end()
 
 
 @pytest.fixture(scope="module")
