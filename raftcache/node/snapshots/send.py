@@ -79,7 +79,7 @@ class SnapshotSender:
         self._bulk: list[Outgoing] = []
         self._rest_ticks = 0
         self.acked_bytes = 0
-        """How much of all snapshots followers have acknowledged."""
+        """How much of all snapshots followers have acknowledged; the mean of parallel transfers."""
         self._awaited: Index | None = None
         """The snapshot that is being taken for a follower."""
 
@@ -162,7 +162,8 @@ class SnapshotSender:
         # need to wait for a timeout. Resend once; if that is lost too, the timeout handles it.
         if ack.offset < sending.acked or sending.repeated_acks == REPEATED_ACKS:
             sending.next = ack.offset
-        self.acked_bytes += max(0, ack.offset - sending.acked)
+        transfers = sum(not other.is_lost for other in self._by_peer.values())
+        self.acked_bytes += max(0, ack.offset - sending.acked) // max(1, transfers)
         sending.acked = ack.offset
         sending.next = max(sending.next, ack.offset)
 

@@ -295,6 +295,39 @@ def test_follower_catches_up_with_one_snapshot_while_clients_write(monkeypatch, 
     assert cluster.published[away, "snapshot_installed"] == 1
 
 
+@pytest.mark.parametrize(
+    ("nodes", "cache_kib", "request_kib"),
+    [(5, 400, 6), (3, 160, 12)],
+    ids=["two followers", "large values"],
+)
+def test_log_of_a_full_cache_outlasts_the_transfers(
+    monkeypatch, nodes, cache_kib, request_kib
+) -> None:
+    monkeypatch.setattr(flow_control, "WRITE_BYTES_PER_MS", 1)
+    monkeypatch.setattr(flow_control, "FOLLOWER_BYTES_PER_MS_MIN", 1)
+    sizes = {"cache_bytes": cache_kib * KIB, "request_bytes": request_kib * KIB}
+    sizes |= {"chunk_bytes": KIB, "applied_bytes": len(VALUE)}
+    profile = msgspec.structs.replace(SMALL, nodes=nodes, eviction="allkeys-lru", **sizes)
+    cluster, leader, followers = elected(2, profile)
+    writer = Writer(cluster)
+    writer.key_count = 10**9
+    away = followers[: nodes // 2]
+    for name in away:
+        cluster.kill(name)
+    writer.write(cache_kib // 16 + 2)
+    transfers = cluster.published[leader, "snapshot_sending"] + len(away)
+
+    for name in away:
+        cluster.start(name)
+    while not all(cluster.published[name, "snapshot_installed"] for name in away):
+        assert writer.write(1, timeout_ms=60_000) == {"ok"}
+        assert cluster.published[leader, "snapshot_sending"] <= transfers
+    committed = commit_index(cluster, leader)
+    cluster.run_until(lambda: all(commit_index(cluster, name) >= committed for name in away))
+
+    assert cluster.published[leader, "snapshot_sending"] == transfers
+
+
 def test_follower_that_cannot_catch_up_slows_writes_only_once(monkeypatch) -> None:
     monkeypatch.setattr(flow_control, "WRITE_BYTES_PER_MS", 5)
     monkeypatch.setattr(flow_control, "FOLLOWER_BYTES_PER_MS_MIN", 20)
