@@ -84,12 +84,8 @@ class Sizing(msgspec.Struct, frozen=True, kw_only=True):
         """
         free_bytes = max(0, self.cache_bytes - data_bytes)
         log_bytes = max(self.log_bytes, data_bytes)
-        return min(max(log_bytes // 5, self.snapshot_wal_bytes) + free_bytes, log_bytes // 2)
-
-    @property
-    def least_held_bytes(self) -> int:
-        """The result of :meth:`held_bytes` for a full cache."""
-        return self.held_bytes(self.cache_bytes)
+        least_bytes = max(log_bytes // 5, self.snapshot_wal_bytes, 2 * self.request_bytes)
+        return min(least_bytes + free_bytes, log_bytes // 2)
 
     def release_bytes(self, *, has_disk: bool) -> int:
         """Return the size of the process above which it returns freed memory to the system."""

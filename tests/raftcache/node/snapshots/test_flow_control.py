@@ -192,7 +192,7 @@ def test_follower_that_was_briefly_away_from_a_full_cache_needs_no_snapshot() ->
     assert cluster.published[away, "snapshot_installed"] == installed
 
 
-def test_follower_accepts_a_bounded_log_while_it_loads_a_snapshot() -> None:
+def test_follower_that_loads_a_snapshot_slowly_needs_no_second_snapshot() -> None:
     writer, cluster, leader, (_, away) = filled()
     cluster.kill(away)
     writer.write(20)
@@ -202,14 +202,12 @@ def test_follower_accepts_a_bounded_log_while_it_loads_a_snapshot() -> None:
     cluster.run_until(lambda: state.apply_paused, within_ms=60_000)
     process.worker.paused = True
 
-    assert writer.write(20) == {"ok"}
+    assert writer.write(30) == {"ok"}
 
-    held_bytes = writer.sizing.cache_bytes // 5
-    assert held_bytes // 2 < state.log.data_bytes <= held_bytes + 8 * len(VALUE)
     process.worker.resume()
-    cluster.run_until(
-        lambda: commit_index(cluster, away) >= commit_index(cluster, leader), within_ms=60_000
-    )
+    committed = commit_index(cluster, leader)
+    cluster.run_until(lambda: process.server.store.last_applied >= committed, within_ms=60_000)
+    assert cluster.published[away, "snapshot_installed"] == 1
 
 
 def test_writes_make_a_node_check_its_memory(monkeypatch) -> None:
