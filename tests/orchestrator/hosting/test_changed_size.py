@@ -40,7 +40,6 @@ def stopped_cluster(paths, snapshot, size):
     return create
 
 
-@pytest.mark.sampled
 def test_a_copy_on_other_ports(paths, stopped_cluster, monkeypatch, size):
     before, spec = stopped_cluster("fsync")
     monkeypatch.setattr(new_cluster, "_user_of_ports", lambda *_: "/original")
@@ -53,7 +52,6 @@ def test_a_copy_on_other_ports(paths, stopped_cluster, monkeypatch, size):
     assert len(after.voters()) == len(list(paths.nodes.iterdir())) == size
 
 
-@pytest.mark.sampled
 def test_a_cluster_whose_data_in_memory_is_lost(paths, stopped_cluster, size):
     before, spec = stopped_cluster("memory")
 
