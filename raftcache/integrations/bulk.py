@@ -9,7 +9,7 @@ from contextlib import suppress
 
 from raftcache.client import Client, Delete, Set
 from raftcache.client.requests.clearing import Clearing
-from raftcache.client.requests.steps import REQUESTS
+from raftcache.client.requests.steps import REQUESTS, Steps
 from raftcache.errors import REFUSALS, DefiniteError
 
 
@@ -37,18 +37,15 @@ def store(
     return refused
 
 
-def queue(
-    client: Client[bytes], values: Mapping[bytes, bytes], ttl: float | None
-) -> dict[bytes, Exception]:
-    """Like :func:`store`, but without waiting: a key whose write fails is deleted later instead.
+def queue(client: Client[bytes], values: Mapping[bytes, bytes], ttl: float | None) -> Steps[None]:
+    """Queue writes, and wait only for room. A key whose write fails is deleted later.
 
     Raises:
         Unreachable: There is an outage, and the client can't remember further keys to delete.
     """
     for name, value in values.items():
         ops = REQUESTS.batch([Set(name, value, ttl=ttl), Delete(name)]).fields["ops"]
-        client._run(client._enqueue(ops[:1], ops[1:]))  # noqa: SLF001
-    return {}
+        yield from client._enqueue(ops[:1], ops[1:])  # noqa: SLF001
 
 
 def delete(client: Client[bytes], names: Iterable[bytes]) -> None:

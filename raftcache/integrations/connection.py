@@ -2,12 +2,14 @@
 
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Any, Final, Literal, TypeAlias, TypeVar
 
 from raftcache.client import Client, NoLocalCluster
 from raftcache.client.recipes.outages import Attempt, BypassLog, outage_of
-from raftcache.errors import NO_ANSWER, DefiniteError, NoSpace
+from raftcache.client.requests.steps import Steps
+from raftcache.errors import NO_ANSWER, DefiniteError, NoSpace, Unreachable
 
 from . import bulk
 
@@ -117,10 +119,18 @@ class Connection:
     def flush_unless_outage(self) -> None:
         """Wait like :meth:`flush`, but not during an outage."""
         for client in self._clients[:1]:
-            pauses = client._finish_writes(in_outage=False)  # noqa: SLF001
-            if self._ignores_outages:
-                pauses = Attempt(outage_of(client), self._timeout).await_writes(pauses)
-            client._run(pauses)  # noqa: SLF001
+            with suppress(Unreachable):
+                self.await_writes(client._finish_writes(in_outage=False))  # noqa: SLF001
+
+    def await_writes(self, pauses: Steps[None]) -> None:
+        """Run steps that wait for the write queue.
+
+        Raises:
+            Unreachable: Outages are ignored, and the cluster has not answered within the timeout.
+        """
+        if self._ignores_outages:
+            pauses = Attempt(outage_of(self.client), self._timeout).await_writes(pauses)
+        self.client._run(pauses)  # noqa: SLF001
 
     def _delete_later(self, name: bytes, *, is_prefix: bool) -> None:
         is_full = self._outdated_bytes >= OUTDATED_BYTES_MAX

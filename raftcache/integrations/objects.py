@@ -25,6 +25,7 @@ _HEAD_BYTES: Final = SHORT_KEY_BYTES_MAX - 65
 """How much of a long key is kept. The byte 0xff, which no text has, and its SHA-256 follow."""
 _LOGGED_CHARACTERS: Final = 48
 """How much of a key is logged. The key of a login ends with its secret."""
+_NOT_CONVERTIBLE: Final = "the serializer can't convert it"
 
 
 class Serializer(Protocol):
@@ -84,6 +85,7 @@ class ObjectCache:
         self.serializer: Serializer = PICKLE
         self.waits = True
         self._run = connection.run
+        self._await_writes = connection.await_writes
         self._prefix = prefix
 
     def _name(self, key: object) -> bytes:
@@ -136,8 +138,11 @@ class ObjectCache:
 
         def write(client: Client[bytes]) -> set[str]:
             valid = {name: data for name, data in dumped.items() if data is not None}
-            refused = dict.fromkeys(dumped.keys() - valid, "the serializer can't convert it")
-            errors = refused | (bulk.store if self.waits else bulk.queue)(client, valid, ttl)
+            errors: dict[bytes, object] = dict.fromkeys(dumped.keys() - valid, _NOT_CONVERTIBLE)
+            if self.waits:
+                errors |= bulk.store(client, valid, ttl)
+            else:
+                self._await_writes(bulk.queue(client, valid, ttl))
             for name, error in errors.items():
                 log_refusal(keys[name], error)
             bulk.delete(client, errors)

@@ -269,13 +269,14 @@ class Attempt:
         return result
 
     def await_writes(self, pauses: Steps[None]) -> Steps[None]:
-        """Wait for queued writes, but beyond the patience only while the cluster answers."""
+        """Wait for queued writes; after the patience, raise Unreachable during an outage."""
         try:
-            self.begin_request(is_write=True)
             for pause in pauses:
+                if self not in self.outage.waiting:
+                    self.begin_request(is_write=True)
                 is_overdue = left(self._began_s + self.patience) == 0
                 if self.outage.is_known or (is_overdue and not self._cluster_answers()):
-                    return
+                    raise Unreachable("the cluster has not answered the queued writes")
                 yield pause
         finally:
             self.end_request()

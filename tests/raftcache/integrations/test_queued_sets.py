@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from raftcache.client import Timeout, Unreachable
+from raftcache.client import Timeout, Unreachable, exits
 from raftcache.client.connections.blocking import write_queue
 from raftcache.integrations import connection
 from raftcache.integrations.django import RaftCache
@@ -162,6 +162,23 @@ def test_close_with_ignore_exc_gives_up_before_the_queue_does(node, gate):
     django.set("a", 1)
 
     django.close()
+
+    assert the_client().write_stats() == {"written": 0, "failed": 0}
+    gate.open()
+
+
+@pytest.mark.parametrize("reason", ["full queue", "worker of a pool"])
+def test_a_set_with_ignore_exc_gives_up_before_the_queue_does(
+    make, node, gate, monkeypatch, reason
+):
+    if reason == "full queue":
+        monkeypatch.setattr(write_queue, "WRITES_MAX", 0)
+    else:
+        monkeypatch.setattr(exits, "may_end_unnoticed", lambda: True)
+    cache = make(node.endpoint, wait=False, ignore_exc=True, timeout=0.05)
+    gate.close()
+
+    assert sorted(cache.failures_of_set_many({"a": 1, "b": 2})) == ["a", "b"]
 
     assert the_client().write_stats() == {"written": 0, "failed": 0}
     gate.open()

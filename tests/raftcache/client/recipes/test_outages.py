@@ -7,10 +7,12 @@ from contextlib import closing
 
 import pytest
 
-from raftcache.client import Timeout, async_client
+from raftcache.client import Timeout, async_client, exits
+from raftcache.client.connections.blocking import write_queue
 from raftcache.client.recipes import async_cached, caching, outages
 from tests.support.clients import connected
 from tests.support.fake_node import FakeNode, Request, found
+from tests.support.gate import Gate
 from tests.support.memory_node import serving
 from tests.support.memory_store import MemoryStore
 from tests.support.node_scripts import always
@@ -244,3 +246,18 @@ def test_the_calls_of_a_large_gather_take_turns(store, monkeypatch, is_down):
         assert asyncio.run(gather(nodes[0].endpoint)) == list(range(30))
     assert asked(store) < 30 if is_down else asked(store) >= 90
     assert len(list(store.values)) == (0 if is_down else 30)
+
+
+def test_a_call_in_a_pool_gives_up_before_the_write_queue_does(client, node, monkeypatch):
+    gate = Gate(node, monkeypatch)
+    monkeypatch.setattr(exits, "may_end_unnoticed", lambda: True)
+    monkeypatch.setattr(write_queue, "SEND_MS", 600_000)
+
+    def begin_outage() -> int:
+        gate.close()
+        return 1
+
+    assert client.cached(begin_outage, patience=PATIENCE_S, wait_for_write=False)() == 1
+
+    assert client.write_stats() == {"written": 0, "failed": 0}
+    gate.open()
