@@ -4,9 +4,9 @@ The elements are stored in an ephemeral key under ``HELD_PREFIX``, which belongs
 the pop. Deleting that key acknowledges the pop. The elements are requeued on request, or when the
 session ends.
 
-A client that pushes a popped element back has evidently received it. The end of the session then
-drops that element, or its key would have it twice. A request still requeues it, because the gateway
-knows that the client has not received it: the push came from another client.
+An element that its client has pushed back is not requeued, or its key would have it twice. But such
+a push looks like a new job with equal bytes, so it counts only if the pop was delivered. A gateway
+records the delivery by giving the ephemeral key a deadline, which also works in a full cache.
 
 These rules are part of command version 7, and pushing back is part of version 11.
 """
@@ -43,18 +43,18 @@ def unacknowledged_list(origin: Origin, elements: list[bytes]) -> Collection:
 
 
 def note_pushes(context: ExecutionContext, key: bytes, elements: Sequence[bytes]) -> None:
-    """For each element that was added to ``key``, set ``drop`` in the oldest pop that holds it."""
+    """For each element that was added to ``key``, flag it in the oldest pop that holds it."""
     index = context.keyspace.table.held_pops
     if not index or context.keyspace.command_version < PUSH_BACK_VERSION:
         return
     for element in with_progress(elements):
         for _, held_key in index.find(key, element):
-            if _set_drop(context, held_key, key, element):
+            if _flag(context, held_key, key, element):
                 break
 
 
-def _set_drop(context: ExecutionContext, held_key: bytes, source: bytes, element: bytes) -> bool:
-    """Set ``drop`` for one element of a pop. Return False if the pop would not requeue it."""
+def _flag(context: ExecutionContext, held_key: bytes, source: bytes, element: bytes) -> bool:
+    """Flag one element of a pop as pushed back. Return False if it has no such element left."""
     popped = context.view.get(held_key)
     if popped is None or not isinstance(popped.value, Collection):
         return False
@@ -64,26 +64,26 @@ def _set_drop(context: ExecutionContext, held_key: bytes, source: bytes, element
     if (origin := origin_of(popped)) is None or origin.key != source:
         return False
     elements = elements_of(popped)
-    flags = origin.drop_flags(len(elements))
+    flags = origin.pushed_back(len(elements))
     candidates = list(zip(elements, flags, strict=True))
     if (element, False) not in candidates:
         return False
     flags[candidates.index((element, False))] = True
-    origin = msgspec.structs.replace(origin, drop=all(flags) or flags)
+    origin = msgspec.structs.replace(origin, drop=flags)
     after, _ = execute("list", popped.value, Replace(0, _encode(origin)))
     assert after is not None, "an element was replaced"
     replace_value(context, held_key, after, popped)
     return True
 
 
-def requeue(view: Keyspace | StagedChanges, popped: Record, *, is_requested: bool) -> int:
+def requeue(view: Keyspace | StagedChanges, popped: Record) -> int:
     """Requeue the elements of a pop and return their number. The caller removes the pop's key.
 
     The elements are dropped if their original key now has a different type, or would have expired.
-    Unless a request asks for the requeue, so are the elements with ``drop``.
+    So are delivered elements that were pushed back.
     """
     origin = origin_of(popped)
-    if origin is None or (origin.drop is True and not is_requested):
+    if origin is None:
         return 0
     before = view.get(origin.key)
     present = None if before is None else before.value
@@ -94,8 +94,11 @@ def requeue(view: Keyspace | StagedChanges, popped: Record, *, is_requested: boo
     if before is None and 0 < origin.deadline_ms <= view.time_ms:
         return 0
     elements = elements_of(popped)
-    returns = [is_requested or not drop for drop in origin.drop_flags(len(elements))]
+    is_delivered = bool(popped.deadline_ms)
+    returns = [not (is_delivered and flag) for flag in origin.pushed_back(len(elements))]
     elements = list(compress(elements, returns))
+    if not elements:
+        return 0
     action: WriteAction = Push(elements[::-1], left=not origin.last)
     if origin.type == "zset":
         action = PutScores(elements, list(compress(origin.scores, returns)), only="new")
@@ -113,7 +116,9 @@ def requeue_all(keyspace: Keyspace, keys: list[bytes]) -> None:
     """Requeue the unacknowledged pops among the keys of an ended session, newest first."""
     records = [keyspace.get(key) for key in with_progress(keys) if key.startswith(HELD_PREFIX)]
     for popped in sorted(filter(None, records), key=lambda record: record.create_rev, reverse=True):
-        requeue(keyspace, popped, is_requested=False)
+        origin = origin_of(popped)
+        if origin is not None and origin.drop is not True:
+            requeue(keyspace, popped)
 
 
 def drop_unacknowledged(view: Keyspace | StagedChanges, span: Span) -> None:

@@ -24,7 +24,7 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Where elements were popped, and when their key was due to expire.
 
     With ``drop``, the elements are not requeued when the session ends. Since command version 11, it
-    can be a list with one flag for each element.
+    can instead be a list that tells for each element whether an equal element was pushed.
     """
 
     key: bytes
@@ -35,9 +35,9 @@ class Origin(msgspec.Struct, frozen=True, array_like=True, gc=False):
     ttl_ms: int
     drop: bool | list[bool]
 
-    def drop_flags(self, count: int) -> list[bool]:
-        """Return ``drop`` for each of the ``count`` popped elements."""
-        return list(self.drop) if isinstance(self.drop, list) else [self.drop] * count
+    def pushed_back(self, count: int) -> list[bool]:
+        """Return for each of the ``count`` popped elements whether an equal element was pushed."""
+        return list(self.drop) if isinstance(self.drop, list) else [False] * count
 
 
 _decode: Final = msgspec.msgpack.Decoder(Origin).decode
@@ -59,7 +59,7 @@ def elements_of(popped: Record) -> list[bytes]:
 
 
 class HeldPopIndex:
-    """The pops that the end of their session would requeue, by their source key and elements.
+    """The pops with elements that can still be pushed back, by their source key and elements.
 
     It stores only hashes, so the caller must compare the records that it finds.
     """
@@ -81,7 +81,8 @@ class HeldPopIndex:
         value = popped.value
         if not isinstance(value, Collection) or value.length - 1 > INDEXED_ELEMENTS_MAX:
             return
-        if (origin := origin_of(popped)) is None or origin.drop is True:
+        origin = origin_of(popped)
+        if origin is None or origin.drop is True or all(origin.pushed_back(value.length - 1)):
             return
         self._hashes[key] = {hash((origin.key, element)) for element in elements_of(popped)}
         for hashed in self._hashes[key]:

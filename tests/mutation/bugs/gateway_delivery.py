@@ -7,7 +7,9 @@ GATEWAY_DELIVERY_BUGS = (
         "requeues an element that was delivered",
         "an element is delivered once",
         in_gateway(
-            "blocking.unacknowledged:UnacknowledgedPops._send", "self._due[number]", "False"
+            "blocking.unacknowledged:UnacknowledgedPops.resolve",
+            "_Action.ACKNOWLEDGE",
+            "_Action.REQUEUE",
         ),
     ),
     bug(

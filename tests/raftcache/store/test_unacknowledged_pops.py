@@ -4,6 +4,7 @@ from itertools import count
 
 import pytest
 
+from raftcache.limits import TTL_MS_MAX
 from raftcache.storage.restore import end_sessions
 from raftcache.store.apply import flushes
 from raftcache.store.collections.actions import ELEMENTS_MAX, Insert, Pop, Push
@@ -28,6 +29,13 @@ class Holder(Store):
     def hold(self, name, taken=1, *, key=KEY, kind="list", last=False, **fields):
         request = write(key, kind, Pop(taken, last), hold=b"redis/held/" + name, **fields)
         return self(request, session=self.session, seq=next(self.numbers))
+
+    def deliver(self, name, *arguments, **fields):
+        self.hold(name, *arguments, **fields)
+        self.record_delivery(name)
+
+    def record_delivery(self, name):
+        self(op="expire", key=b"redis/held/" + name, ttl_ms=TTL_MS_MAX)
 
     def give_back(self, name):
         return self(op="collection", key=b"redis/held/" + name, give_back=True)
@@ -116,8 +124,8 @@ def test_a_member_returns_with_its_score_unless_it_was_added_again(store):
 @pytest.mark.parametrize("how", ["close", "expiry", "restore"])
 @pytest.mark.parametrize("taken", [1, 2])
 def test_an_element_that_was_pushed_back_is_not_requeued(store, how, taken):
-    store.hold(b"1", taken)
-    store.hold(b"2")
+    store.deliver(b"1", taken)
+    store.deliver(b"2")
     store(push(KEY, b"a"))
 
     store.end_session(how)
@@ -137,7 +145,7 @@ def test_an_element_that_was_pushed_back_is_not_requeued(store, how, taken):
 )
 def test_any_addition_pushes_an_element_back_even_after_a_snapshot(store, request_):
     store(push(b"redis/0/busy", b"a"))
-    store.hold(b"1")
+    store.deliver(b"1")
     store.machine = restored(slices_of(store.machine))
 
     store(request_)
@@ -148,7 +156,7 @@ def test_any_addition_pushes_an_element_back_even_after_a_snapshot(store, reques
 
 @pytest.mark.parametrize("ending", ["commit", "abort", "acknowledge"])
 def test_a_large_transaction_pushes_an_element_back_at_its_commit(store, ending):
-    store.hold(b"1")
+    store.deliver(b"1")
     begin(store)
     execute(store, push(KEY, b"a"))
     store.machine = restored(slices_of(store.machine))
@@ -164,7 +172,7 @@ def test_a_large_transaction_pushes_an_element_back_at_its_commit(store, ending)
 
 def test_a_member_that_was_added_back_and_popped_again_is_not_requeued(store):
     store(add_scores(b"z", {b"a": 1, b"b": 2}))
-    store.hold(b"1", 2, key=b"z", kind="zset")
+    store.deliver(b"1", 2, key=b"z", kind="zset")
     store(add_scores(b"z", {b"a": 1}))
     store(write(b"z", "zset", Pop()))
 
@@ -178,8 +186,8 @@ def test_a_member_that_was_added_back_and_popped_again_is_not_requeued(store):
 @pytest.mark.parametrize("pushes", [1, 2, 3])
 def test_each_push_accounts_for_one_of_several_equal_elements(store, op, pushes):
     store(push(b"tokens", *[b"x"] * 4))
-    store.hold(b"1", key=b"tokens")
-    store.hold(b"2", 2, key=b"tokens")
+    store.deliver(b"1", key=b"tokens")
+    store.deliver(b"2", 2, key=b"tokens")
 
     store({"op": op, "ops" if op == "batch" else "then": [push(b"tokens", b"x")] * pushes})
     store.end_session("close")
@@ -188,7 +196,7 @@ def test_each_push_accounts_for_one_of_several_equal_elements(store, op, pushes)
 
 
 def test_an_element_is_requeued_after_other_writes(store):
-    store.hold(b"1", len(ALL))
+    store.deliver(b"1", len(ALL))
     store(write(KEY, "list", Push([b"a"], if_exists=True)))
     store(push(b"redis/0/processing", b"a"))
     store(push(KEY, b"new"))
@@ -199,21 +207,35 @@ def test_an_element_is_requeued_after_other_writes(store):
     assert store.members(KEY) == [*ALL, b"new"]
 
 
-def test_an_undelivered_element_is_requeued_although_an_equal_element_was_pushed(store):
+@pytest.mark.parametrize("how", ["request", "close", "expiry", "restore"])
+def test_an_undelivered_element_is_requeued_although_an_equal_element_was_pushed(store, how):
     store.hold(b"1")
     store(push(KEY, b"a"))
 
-    store.give_back(b"1")
+    if how == "request":
+        store.give_back(b"1")
+    else:
+        store.end_session(how)
 
     assert store.members(KEY) == [*ALL, b"a"]
     assert not store.machine.keyspace.table.held_pops
+
+
+def test_a_push_counts_if_the_delivery_is_recorded_after_it(store):
+    store.hold(b"1")
+    store(push(KEY, b"a"))
+    store.record_delivery(b"1")
+
+    store.end_session("close")
+
+    assert store.members(KEY) == [b"b", b"c", b"d", b"a"]
 
 
 @pytest.mark.parametrize(("version", "elements_max"), [(10, 2), (COMMAND_VERSION, 1)])
 def test_a_push_leaves_a_large_pop_or_a_pop_of_version_10_alone(version, elements_max, monkeypatch):
     monkeypatch.setattr(held_pops, "INDEXED_ELEMENTS_MAX", elements_max)
     store = Holder(version)
-    store.hold(b"1", 2)
+    store.deliver(b"1", 2)
     store(push(KEY, b"a"))
 
     store.end_session("close")

@@ -325,10 +325,8 @@ class ModelStore:
         del self.sessions[session]
         bound = sorted(key for key, record in self.keys.items() if record.session == session)
         for key in sorted(bound, key=lambda key: -self.keys[key].create_rev):
-            if (origin := self._origin(key)) and not all(dropped := self._dropped(key, origin)):
-                returns = [not drop for drop in dropped]
-                origin = origin._replace(scores=list(compress(origin.scores, returns)))
-                self._put_back(origin, list(compress(self._held(key), returns)))
+            if (origin := self._origin(key)) and origin.drop is not True:
+                self._put_back(*self._returning(key, origin))
         for key in bound:
             self._remove(key, kind)
         return len(bound)
@@ -577,9 +575,9 @@ class ModelStore:
     def _give_back(self, command: c.CollectionReturn) -> None:
         count = 0
         if origin := self._origin(command.key):
-            held = self._held(command.key)
+            returning = self._returning(command.key, origin)
             self._remove(command.key)
-            count = self._put_back(origin, held)
+            count = self._put_back(*returning)
         self._outcomes.append({"count": count})
 
     def _origin(self, key: bytes) -> _Origin | None:
@@ -591,13 +589,16 @@ class ModelStore:
         held = self._collection(key, "list")
         return [element for element, _ in held.elements[1:]] if held else []
 
-    def _dropped(self, key: bytes, origin: _Origin) -> list[bool]:
-        """Return for each held element whether the end of its session drops it."""
-        drop = origin.drop
-        return drop if isinstance(drop, list) else [drop] * len(self._held(key))
+    def _returning(self, key: bytes, origin: _Origin) -> tuple[_Origin, list[bytes]]:
+        """Return a pop without the elements that were delivered and pushed back."""
+        if not (self.keys[key].deadline_ms and isinstance(origin.drop, list)):
+            return origin, self._held(key)
+        returns = [not is_pushed for is_pushed in origin.drop]
+        origin = origin._replace(scores=list(compress(origin.scores, returns)))
+        return origin, list(compress(self._held(key), returns))
 
     def _push_back(self, source: bytes, action: actions.Action) -> None:
-        """Let the end of a session drop the held elements that an action has added to their key."""
+        """Flag the held elements that an action has added to their key."""
         match action:
             case actions.Push(elements=added) | actions.PutScores(members=added, only=None | "new"):
                 pass
@@ -606,20 +607,19 @@ class ModelStore:
             case _:
                 return
         for element in added if self.version >= PUSH_BACK_VERSION else ():
-            self._drop_oldest(source, element)
+            self._flag_oldest(source, element)
 
-    def _drop_oldest(self, source: bytes, element: bytes) -> None:
+    def _flag_oldest(self, source: bytes, element: bytes) -> None:
         held_keys = [key for key in self.keys if key.startswith(HELD_PREFIX)]
         for key in sorted(held_keys, key=lambda key: self.keys[key].create_rev):
             origin, held = self._origin(key), self._held(key)
             if not origin or origin.key != source or len(held) > INDEXED_ELEMENTS_MAX:
                 continue
-            dropped = self._dropped(key, origin)
+            flags = origin.drop if isinstance(origin.drop, list) else [origin.drop] * len(held)
             for position, each in enumerate(held):
-                if each == element and not dropped[position]:
-                    dropped[position] = True
-                    origin = origin._replace(drop=all(dropped) or dropped)
-                    self._replace(key, _held_list(origin, held))
+                if each == element and not flags[position]:
+                    flags[position] = True
+                    self._replace(key, _held_list(origin._replace(drop=flags), held))
                     return
 
     def _put_back(self, origin: _Origin, elements: list[bytes]) -> int:
@@ -628,7 +628,7 @@ class ModelStore:
             present = self._collection(origin.key, origin.type)
         except RefusedError:
             return 0
-        if present is None and 0 < origin.deadline_ms <= self.time_ms:
+        if not elements or (present is None and 0 < origin.deadline_ms <= self.time_ms):
             return 0
         action: actions.Action = actions.Push(elements[::-1], left=not origin.last)
         if origin.type == "zset":

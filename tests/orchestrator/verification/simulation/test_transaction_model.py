@@ -22,7 +22,7 @@ TOO_LARGE = c.Append(B, b"long", offset=None, size_max=1)
 HELD = HELD_PREFIX + b"1"
 PUSH = c.CollectionWrite(A, "list", Push([b"token"]), quiet=False)
 POP = c.CollectionPop(A, "list", Pop(2), quiet=False, others=(), hold=HELD, session=1, drop=False)
-POPPED = [SESSION, PUSH, PUSH, POP]
+POPPED = [SESSION, PUSH, PUSH, POP, c.Expire(HELD, 10**9)]
 ALMOST_IDLE_MS = TRANSACTION_IDLE_MS - 1
 
 
@@ -62,6 +62,8 @@ LOGS = {
         COMMIT,
     ],
     "elements that are pushed back": [*POPPED, PUSH, BEGIN, chunk(PUSH), COMMIT, c.CloseSession(1)],
+    "equal elements beside an undelivered pop": [*POPPED[:-1], PUSH, c.CloseSession(1)],
+    "requeue of an element that is pushed back": [*POPPED, PUSH, c.CollectionReturn(HELD)],
     "pop that is acknowledged before the commit": [
         *POPPED,
         *(BEGIN, chunk(PUSH), c.Delete(HELD), chunk(PUSH), COMMIT),

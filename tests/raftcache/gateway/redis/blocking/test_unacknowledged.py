@@ -197,4 +197,5 @@ def test_an_acknowledgement_shares_the_request_of_the_next_pop(cluster, monkeypa
 
     requests = [[operation["op"] for operation in operations_in(write)] for write in cluster.writes]
     monkeypatch.setattr(unacknowledged, "COLLECT_SECONDS", 0)
+    held_keys(cluster)  # This sends the deferred record of the last delivery.
     assert requests == [["collection", "delete"]] * 3

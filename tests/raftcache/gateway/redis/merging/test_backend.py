@@ -44,7 +44,7 @@ def test_deferred_writes_between_the_writes_of_caches_and_jobs(gateway, seed):
     async def write(number, kind):
         increments = [{"op": "incr", "key": b"%d/%d" % (seed, number), "by": number}] * 2
         if kind == "deferred":
-            return await backend.execute_with_next_write(increments, 2 * BOUND_S)
+            return await backend.execute_with_next_write(lambda: increments, 2 * BOUND_S)
         callers = (Caller(),) if kind == "job" else ()
         return await backend.execute(increments, CommandContext(BOUND_S, callers))
 
