@@ -139,18 +139,7 @@ class Nodes:
             self.links = {f"n{number}": Link(HOST, base + 100 + number) for number in numbers}
             for link in self.links.values():
                 link.start()
-        members = tuple(
-            Member(
-                server_id_of(f"n{number}", 1),
-                f"n{number}",
-                1,
-                self.links[f"n{number}"].endpoint
-                if linked
-                else f"tcp://{HOST}:{base + 100 + number}",
-                f"tcp://{HOST}:{base + number}",
-            )
-            for number in numbers
-        )
+        members = tuple(map(self._member, numbers))
         self.by_name: dict[str, Node] = {}
         for number, member in zip(numbers, members, strict=True):
             values = {
@@ -179,6 +168,12 @@ class Nodes:
                 durability=durability,
             )
             bootstrap(str(node.directory), identity, segment_bytes=SEGMENT_BYTES)
+
+    def _member(self, number: int) -> Member:
+        name = f"n{number}"
+        port = self._ports.base + number
+        peer_endpoint = self.links[name].endpoint if self.links else f"tcp://{HOST}:{port + 100}"
+        return Member(server_id_of(name, 1), name, 1, peer_endpoint, f"tcp://{HOST}:{port}")
 
     def __enter__(self) -> Self:
         return self
