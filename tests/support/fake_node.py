@@ -97,6 +97,11 @@ class FakeNode:
         """Close all connections at once, from within a script, as a killed process does."""
         self._router.close(0)
 
+    @property
+    def is_current_thread(self) -> bool:
+        """Whether the caller is a script of this node."""
+        return threading.current_thread() is self._thread
+
     def in_thread(self, function: Callable[[], Any]) -> Any:
         """Call a function between two requests, like a script, and return its result."""
         self._job = function, Future()

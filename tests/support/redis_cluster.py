@@ -248,6 +248,9 @@ class Cluster(ExitStack):
 
         The gateway then waits only for timers, for scripts, and for requests that the node holds.
         """
+        if self.node.is_current_thread:  # The node can't answer a ping during a request.
+            self.gateway.run(_until_idle())
+            return
         start, known = len(self.node.requests), 0
         for _ in range(_STEPS_MAX):
             for _ in range(2):  # A reply that the first ping waits for may cause a request.
