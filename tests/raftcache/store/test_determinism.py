@@ -120,7 +120,14 @@ ALLOWED_NAMES = {
     ("sys", "byteorder"),
     ("sys", "maxsize"),
 }
-WITH_SCORES = {"actions.py", "outcome.py", "scores.py", "sorted_sets.py", "held_pops.py"}
+WITH_SCORES = {
+    "actions.py",
+    "outcome.py",
+    "scores.py",
+    "sorted_sets.py",
+    "unacknowledged_pops.py",
+    "held_pops.py",
+}
 """Scores are floats. They are only compared and added, which IEEE 754 defines exactly."""
 WITH_IDENTITIES = {"tree.py"}
 """It finds the pages that one action has replaced. Identities are only compared for equality."""
