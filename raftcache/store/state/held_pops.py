@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from raftcache.checksum import crc32
 from raftcache.store.collections.actions import CollectionType, Ranks, Slice
 from raftcache.store.collections.execute import execute
 from raftcache.store.collections.values import Collection
@@ -74,7 +75,7 @@ class HeldPopIndex:
 
     def find(self, source: bytes, element: bytes) -> Sequence[tuple[int, bytes]]:
         """Return the revisions and keys of the pops that may hold an element, oldest first."""
-        return self._pops.get(hash((source, element)), ())
+        return self._pops.get(_hash_of(source, element), ())
 
     def add(self, key: bytes, popped: Record) -> None:
         """Take note of a new ephemeral record under ``HELD_PREFIX``."""
@@ -84,7 +85,7 @@ class HeldPopIndex:
         origin = origin_of(popped)
         if origin is None or origin.drop is True or all(origin.pushed_back(value.length - 1)):
             return
-        self._hashes[key] = {hash((origin.key, element)) for element in elements_of(popped)}
+        self._hashes[key] = {_hash_of(origin.key, element) for element in elements_of(popped)}
         for hashed in self._hashes[key]:
             insort(self._pops.setdefault(hashed, []), (popped.create_rev, key))
 
@@ -95,3 +96,7 @@ class HeldPopIndex:
             del pops[bisect_left(pops, (popped.create_rev, key))]
             if not pops:
                 del self._pops[hashed]
+
+
+def _hash_of(source: bytes, element: bytes) -> int:
+    return crc32(element, crc32(source))
