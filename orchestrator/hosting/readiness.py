@@ -118,9 +118,12 @@ def _lacks_files(view: ClusterView, not_ready: list[str], began: float) -> bool:
     lost = {node.id for node in nodes if node.awaits_files and not node.reported.snapshot_progress}
     if not lost or time.monotonic() < began + LATE_SECONDS:
         return False
-    if view.leader is not None:
-        return lost.issuperset(not_ready)
     diagnosis = view.diagnose()
+    if view.leader is not None:
+        if lost.intersection(not_ready, diagnosis.blocking_writes(view.leader)):
+            # A follower may need a commit or a snapshot to catch up, and both wait for the files.
+            not_ready = [name for name in not_ready if view.node(name).state != "behind"]
+        return lost.issuperset(not_ready)
     return not diagnosis.can_elect([name for name in diagnosis.may_vote if name not in lost])
 
 

@@ -225,10 +225,16 @@ def test_a_node_that_answers_slowly_counts_as_ready(tmp_path, monkeypatch):
     assert readiness.await_ready(paths, None, seconds=3600, names=["n1"]) is ready
 
 
-def await_with_lost_files(folder, monkeypatch, lost, names):
+def await_with_lost_files(folder, monkeypatch, lost, names, behind=()):
     alarms = dict.fromkeys(lost, (log_deleted(["identity"], ""),))
     nodes = [
-        node(name, role=role, term=4, status={"alarms": list(alarms.get(name, ()))})
+        node(
+            name,
+            role=role,
+            term=4,
+            state="behind" if name in behind else "ready",
+            status={"alarms": list(alarms.get(name, ()))},
+        )
         for name, role in [("n1", "leader"), ("n2", "follower"), ("n3", "follower")]
     ]
     monkeypatch.setattr(readiness, "observe", lambda *_: view_of(*nodes))
@@ -244,6 +250,16 @@ def test_a_leader_is_not_enough_while_writes_wait_for_lost_files(tmp_path, monke
         await_with_lost_files(tmp_path, monkeypatch, lost, ["n1", "n2", "n3"])
 
     assert f"restart {','.join(lost)}" in refusal.value.hint
+
+
+def test_a_follower_that_cannot_catch_up_does_not_hide_lost_files(tmp_path, monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 0, sleep=lambda _: pytest.fail("it keeps waiting"))
+    monkeypatch.setattr(readiness, "time", clock)
+
+    with pytest.raises(Unfinished, match="writes are refused") as refusal:
+        await_with_lost_files(tmp_path, monkeypatch, ["n1", "n3"], ["n1", "n2", "n3"], ["n2"])
+
+    assert "restart n1,n3" in refusal.value.hint
 
 
 @pytest.mark.parametrize(("lost", "names"), [(["n3"], ["n1", "n2", "n3"]), (["n1", "n3"], ["n2"])])
