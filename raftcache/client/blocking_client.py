@@ -315,7 +315,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
 
     def _await_change(self, step: Changed) -> object | None:
         self._check_usable()
-        return self._waits.wait(step)
+        return self._waits.wait(step, self._perform)
 
     def _check_usable(self) -> None:
         refuse_eventlet()

@@ -1,28 +1,38 @@
 """How the threads of a blocking client wait for a lock, a job or another caller's result.
 
-They share one connection, and each of them sleeps until its change has happened.
+They share one connection, and each of them sleeps until its change has happened. If the process
+has too few file descriptors for that connection, they ask the leader from time to time instead.
 """
 
 import math
+import time
 from collections.abc import Callable
-from typing import Final
+from contextlib import suppress
+from typing import Final, TypeAlias
 
 from raftcache.errors import NoLeader, RequestError, Unauthorized
 
+from .connections.shared import descriptors
 from .connections.shared.connection import Connection
 from .connections.shared.threads import signal
 from .requests import wire_format
 from .requests.clock import left, now_s
-from .requests.routing import Routing
+from .requests.routing import Kind, Routing
+from .requests.specs import AtLeader, RequestSpec
 from .requests.steps import Changed, Steps, Within
 from .requests.value_codecs import BYTES
 from .shared_polls import SharedPolls
-from .watch import HOLD_MS, RETRIED, Cursor
+from .watch import HOLD_MS, POLL_MS, REPLY_MS, RETRIED, Cursor
+
+Perform: TypeAlias = Callable[[RequestSpec[None], float], None]
 
 IDLE_HOLD_MS: Final = 20_000
 """How long a node holds the further polls of a wait, so that idle threads cause little work."""
 _REPLY_S: Final = 0.5
 """How late the reply to a poll may be on a fast link, before another node is asked."""
+_PAUSE_S_MIN: Final = 0.02
+_PAUSE_S_MAX: Final = 0.5
+"""Within these bounds, a thread without the connection pauses for a quarter of its wait so far."""
 
 
 class _Wait:
@@ -30,10 +40,24 @@ class _Wait:
 
     def __init__(self, step: Changed) -> None:
         self.cursor = Cursor(BYTES, step.key, step.prefix, from_rev=step.from_rev, prev=False)
-        self.deadline = now_s() + step.seconds
+        self._began = now_s()
+        self.deadline = self._began + step.seconds
         self.error: RequestError | None = None
         self.is_idle = False
         """Whether the current node has answered a poll without a change."""
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the wait has a result, or has timed out."""
+        return self.error is not None or self.cursor.has_events or left(self.deadline) == 0
+
+    def ask_after_pause(self, perform: Perform) -> None:
+        """Pause, and then ask the leader for the change, as in any other call of the client."""
+        pause = max(_PAUSE_S_MIN, (now_s() - self._began) / 4)
+        time.sleep(min(pause, _PAUSE_S_MAX, left(self.deadline)))
+        spec = AtLeader("watch", self.cursor.request(0).fields, Kind.READ, self.cursor.take)
+        with suppress(*RETRIED):
+            perform(spec, min(left(self.deadline) + REPLY_MS / 1_000, POLL_MS / 1_000))
 
 
 class ChangeWaits(SharedPolls[_Wait | None]):
@@ -46,14 +70,18 @@ class ChangeWaits(SharedPolls[_Wait | None]):
         self._waits: dict[_Wait, Callable[[], None]] = {}
         """The function that wakes each thread, oldest first. Whoever removes it calls it."""
 
-    def wait(self, step: Changed) -> object | None:
+    def wait(self, step: Changed, perform: Perform) -> object | None:
         """Return the first event, or None after the timeout or when the client is closed."""
         wait, done = _Wait(step), signal()
+        while not (self._is_polling or descriptors.have_room()):
+            wait.ask_after_pause(perform)
+            if wait.is_over:
+                return wait.cursor.next_event()
         try:
             self._waits[wait] = done.give
             self.wake()
             if not self.is_closed:
-                done.wait(step.seconds if step.seconds < math.inf else -1)
+                done.wait(left(wait.deadline) if step.seconds < math.inf else -1)
         finally:
             self._end(wait)
         if wait.error is not None:
@@ -90,7 +118,7 @@ class ChangeWaits(SharedPolls[_Wait | None]):
         except RequestError as error:
             watcher.error = error
         watcher.is_idle = True
-        if watcher.error or watcher.cursor.has_events or left(watcher.deadline) == 0:
+        if watcher.is_over:
             self._end(watcher)
 
     def _advance(self, cursor: Cursor[bytes], hold_ms: float) -> Steps[None]:

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from raftcache.client import change_waits, shared_polls
+from raftcache.client.connections.shared import descriptors
 from raftcache.client.requests.steps import Changed
 from raftcache.node.requests import watches
 from tests.support.clients import connected
@@ -113,3 +114,31 @@ def test_unused_connection_is_closed_and_opened_again(client, wait_for, opened, 
         client.set(key, "1")
         assert client.finish(wait_for(key)).key == key
         wait_until(lambda: opened[-1].is_closed)
+
+
+def test_wait_opens_no_connection_if_descriptors_are_scarce(
+    client, store, wait_for, opened, monkeypatch
+):
+    monkeypatch.setattr(descriptors, "have_room", lambda: False)
+    wait = wait_for(b"k")
+    wait_until(lambda: any(sent.get("key") == b"k" for sent in list(store.requests)))
+
+    rev = client.set("k", "1")
+
+    assert client.finish(wait).key == b"k"
+    assert client._await_change(Changed(rev + 1, b"k", seconds=0.01)) is None
+    assert not opened
+
+
+def test_wait_begins_to_share_the_connection_once_descriptors_are_free(
+    client, store, wait_for, monkeypatch
+):
+    monkeypatch.setattr(descriptors, "have_room", lambda: False)
+    first = wait_for(b"a")
+    wait_until(lambda: any(sent.get("wait_ms") == 0 for sent in list(store.requests)))
+
+    monkeypatch.setattr(descriptors, "have_room", lambda: True)
+
+    wait_until(lambda: b"a" in idle_keys(store))
+    client.set("a", "1")
+    assert client.finish(first).key == b"a"
