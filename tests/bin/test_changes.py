@@ -25,6 +25,7 @@ TESTS = (
     "docs/test_e.py",
     "system/test_edits.py",
     "system/test_f.py",
+    "system/test_store.py",
 )
 
 
@@ -109,6 +110,7 @@ def test_changes_are_unknown_without_git_or_a_repository(clone, monkeypatch):
         ("app/store/apply/page.js", {"a", "b"}),
         ("app/store/apply/lists/push.py", {"c"}),
         ("app/node/edits.py", {"d", "edits"}),
+        ("app/node/edits/undo.py", {"d", "edits"}),
         ("app/settings.py", {"a", "b", "c", "d"}),
         ("tests/app/store/test_a.py", {"a"}),
         ("tests/app/store/test_deleted.py", set()),

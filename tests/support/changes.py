@@ -45,7 +45,8 @@ def mirroring_tests(root: Path, files: Iterable[PurePosixPath]) -> set[Path]:
     found: set[Path] = set()
     for file in files:
         found.add(tests / TESTS_OF_ALL_FILES)
-        found.update(test for test in all_tests if test.name == f"test_{file.name}")
+        names = _mirroring_names(tests, file)
+        found.update(test for test in all_tests if test.name in names)
         if file.parts[0] == "tests" and file.match("test_*.py"):
             found.add(root / file)
         elif file.suffix != ".md" and (folder := _mirroring_folder(tests, file)) != tests:
@@ -63,6 +64,14 @@ def describe(root: Path, tests: set[Path]) -> list[str]:
         else:
             lines += [str(file.relative_to(root)) for file in files if file in tests]
     return lines
+
+
+def _mirroring_names(tests: Path, file: PurePosixPath) -> set[str]:
+    """Return the names of the tests for a file, and for its folder if ``tests`` lacks that."""
+    names = {f"test_{file.name}"}
+    if file.suffix == ".py" and _mirroring_folder(tests, file).name != file.parent.name:
+        names.add(f"test_{file.parent.name}.py")
+    return names
 
 
 def _mirroring_folder(tests: Path, file: PurePosixPath) -> Path:
