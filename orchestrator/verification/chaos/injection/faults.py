@@ -377,6 +377,7 @@ class FaultInjector:
             fault.skipped = " ".join(error.message.split())
             self._after(fault)
             return
+        fault.is_redundant = fault.action == "transfer" and fault.targets == [fault.leader]
         fault.done_ms = whole_ms_now()
         self._report(fault)
 

@@ -63,7 +63,8 @@ class Fault(msgspec.Struct, kw_only=True):
     skipped: str = ""
     """Why the step was skipped; empty: it was not."""
     is_redundant: bool = False
-    """Whether other faults have had all its effects for as long as it has lasted."""
+    """Whether it has changed nothing: a transfer to the leader, or a fault whose effects other
+    faults have had for as long as it has lasted."""
     waited_ms: int = 0
     """How long the step was postponed until the cluster was ready."""
     waited_for: str = ""

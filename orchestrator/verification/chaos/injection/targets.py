@@ -81,10 +81,8 @@ def _choose(
         fault.cuts_off_leader = cuts_off_leader(link, nodes)
         return link
     names = resolve([step.selector], nodes, rng)
-    if step.action == "transfer" and nodes.leader in names:
-        names.remove(nodes.leader)
-        if not names:
-            raise UsageError(f"{nodes.leader} leads already")
+    if step.action == "transfer":
+        names = [name for name in names if name != nodes.leader] or names
     fault.targets = [name for name in names if _fits(paths, step.action, view.node(name))]
     if not fault.targets:
         states = ", ".join(f"{name} is {view.node(name).state}" for name in names)

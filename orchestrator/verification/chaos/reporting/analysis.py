@@ -73,6 +73,8 @@ def coverage_of(planned: Sequence[ScheduledStep], faults: Sequence[Fault], run: 
             what = "step" if first is planned[0] else "fault"
             early = f"{run} ended before the first {what}, at {first.at_ms / 1_000:g} s"
             doubt = f"no fault was injected: {'all were skipped' if tried else early}"
+        elif all(fault.skipped or fault.is_redundant for fault in tried):
+            doubt = "no fault was injected: all were skipped or changed nothing"
         break
     skipped = sum(bool(fault.skipped) for fault in faults)
     return Coverage(len(faults), skipped, doubt, count_injected(faults))

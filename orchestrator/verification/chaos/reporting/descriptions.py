@@ -17,6 +17,8 @@ def describe(fault: Fault) -> str:
     if fault.action == "run":
         return f"run {shorten(fault.selector)}"
     targets = ", ".join(fault.targets) or "no node"
+    if fault.action == "transfer" and fault.is_redundant:
+        return f"transfer to {targets}, which leads already"
     if fault.action == "transfer":
         return f"transfer from {fault.leader} to {targets}"
     role = ""

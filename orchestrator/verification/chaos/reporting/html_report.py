@@ -84,7 +84,7 @@ def ends_leadership(fault: InjectedFault) -> bool:
     """Return whether a step removes the leader, or separates it from the majority."""
     if fault.action in {*PROCESS_FAULTS, "restart", "remove"}:
         return fault.leader in fault.targets
-    return fault.action == "transfer" or fault.cuts_off_leader
+    return (fault.action == "transfer" and not fault.is_redundant) or fault.cuts_off_leader
 
 
 def skipped_steps(faults: Iterable[InjectedFault]) -> list[str]:

@@ -21,7 +21,13 @@ from orchestrator.verification.chaos.injection.faults import FaultInjector
 from orchestrator.verification.chaos.injection.file_damage import damage_file
 from orchestrator.verification.chaos.injection.record import whole_ms_now
 from orchestrator.verification.chaos.parser import parse_scenario
-from orchestrator.verification.chaos.reporting.descriptions import describe_course, describe_end
+from orchestrator.verification.chaos.reporting.analysis import count_injected
+from orchestrator.verification.chaos.reporting.descriptions import (
+    describe,
+    describe_course,
+    describe_end,
+)
+from orchestrator.verification.chaos.reporting.html_report import ends_leadership
 from orchestrator.verification.chaos.scenario import ScheduledStep
 from raftcache.storage.wal_format import SECTOR_BYTES, decode_segment_header
 from raftcache.storage.wal_reader import scan_segment
@@ -91,10 +97,11 @@ def test_fault_records_the_nodes_selected_at_injection(faults, cluster):
     assert state_of(cluster, before.leader) == "killed"
 
 
-def test_a_transfer_to_the_leader_is_skipped(faults):
+def test_a_transfer_to_the_leader_is_neither_a_fault_nor_a_skipped_step(faults):
     fault = fire(faults, "transfer: leader")
 
-    assert fault.skipped == f"{fault.leader} leads already"
+    assert (fault.skipped, count_injected([fault]), ends_leadership(fault)) == ("", 0, False)
+    assert describe(fault) == f"transfer to {fault.leader}, which leads already"
 
 
 @pytest.mark.parametrize(

@@ -73,7 +73,7 @@ def test_inconclusive_check_gives_an_unknown_verdict() -> None:
 
 
 def coverage(*steps: str) -> Coverage:
-    """Return the coverage of steps that are marked as ``done``, ``skipped`` or ``unreached``."""
+    """Return the coverage of steps marked ``done``, ``redundant``, ``skipped``, ``unreached``."""
     outcomes, texts = (
         zip(*(step.split(" ", 1) for step in steps), strict=True) if steps else ((), ())
     )
@@ -83,6 +83,7 @@ def coverage(*steps: str) -> Coverage:
         Fault(
             number=1, line=1, action=due.step.action, selector="", planned_ms=0, at_ms=0,
             skipped="no reason" if outcome == "skipped" else "",
+            is_redundant=outcome == "redundant",
         )
         for due, outcome in zip(planned, outcomes, strict=True)
         if outcome != "unreached"
@@ -98,6 +99,7 @@ def coverage(*steps: str) -> Coverage:
         (["skipped add: 1", "done run: x"], "all were skipped"),
         (["skipped start: n1"], "all were skipped"),
         (["skipped start: n1", "done heal: all"], "all were skipped"),
+        (["redundant transfer: n1", "skipped add: 1"], "all were skipped or changed nothing"),
         (["unreached kill: n1"], "the run ended before the first step, at 1 s"),
         (["done run: x", "unreached kill: n1"], "the run ended before the first fault, at 2 s"),
     ],
