@@ -37,6 +37,8 @@ class Findings:
         self.problems: dict[Problem, int] = {}
         """The number of subjects of each problem."""
         self.warnings: list[str] = []
+        self.early_warnings: list[str] = []
+        """Warnings that were printed before the copy, so that the report leaves them out."""
         self.unchecked: list[str] = []
         self._scratch = scratch
         scratch.execute(

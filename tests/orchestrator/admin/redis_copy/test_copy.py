@@ -216,6 +216,7 @@ def test_full_cache_or_job_share_fails(shell, source, database, keys, options):
     assert code == 1
     assert "the cache is too small" in " ".join((out + err).split())
     assert f"but cache.{'max_job_percent' if database else 'max_bytes'} allows" in err
+    assert "the data needs" not in out
 
 
 def test_only_the_selected_keys_are_compared_with_the_cache(shell, source):
