@@ -9,7 +9,7 @@ from pathlib import Path
 
 from orchestrator.hosting.cluster import Cluster
 from raftcache.errors import RaftCacheError
-from raftcache.operations import REDIS_PREFIXES
+from raftcache.operations import HELD_PREFIX, REDIS_PREFIXES
 from raftcache.storage.restore import load_machine
 from raftcache.storage.snapshot_export import read_export
 from raftcache.store.machine import StateMachine
@@ -40,7 +40,7 @@ def check(file: Path, counters: Mapping[str, int]) -> str | None:
         if (found := int(_string_in(store, key.encode()) or 0)) < acknowledged:
             return f"a backup lacks acknowledged writes: {key} is {found}, not {acknowledged}"
     for name in chain.from_iterable(store.keyspace.key_lists(timed=True)):
-        if name.startswith(REDIS_PREFIXES):
+        if name.startswith((*REDIS_PREFIXES, HELD_PREFIX)):  # A delivered pop has a deadline.
             continue
         if (value := _string_in(store, name)) is None or version_of(value) is None:
             return f"a backup has a damaged value of {name.decode()}"
