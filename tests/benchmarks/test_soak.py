@@ -7,11 +7,14 @@ from collections import deque
 import msgspec
 import pytest
 
+from benchmarks.cache_soak import backups
 from benchmarks.cache_soak.backlog import ExpectedBacklog
 from benchmarks.cache_soak.collection_types import TYPES
 from benchmarks.cache_soak.collector import Expected
 from benchmarks.cache_soak.expected import ExpectedCounter, ExpectedValues, value_of, version_of
 from benchmarks.cache_soak.usage import memory_of
+from raftcache.store.collections.actions import Pop
+from tests.raftcache.store.elements import Store, push, write
 from tests.support.skips import needs_linux
 
 PERMANENT, EXPIRING = "w0/permanent/1", "w0/expiring/1"
@@ -67,6 +70,19 @@ def test_use_beyond_a_formula_ends_the_soak_with_exit_code_1(tmp_path, monkeypat
     for what in ("MiB of memory", "MiB of disk space"):
         assert sum(what in violation for violation in result["violations"]) == 3
         assert what in done.stdout
+
+
+def test_a_backup_may_have_a_delivered_pop_but_no_damaged_value(tmp_path, monkeypatch):
+    store, jobs, held = Store(), b"redis/15/jobs", b"redis/held/1"
+    monkeypatch.setattr(backups, "_restore", lambda _: store.machine)
+    store(push(jobs, b"job"))
+    store(write(jobs, "list", Pop(), hold=held), session=store.open_session(1_000), seq=1)
+    assert store(op="expire", key=held, ttl_ms=60_000)["found"]
+    assert backups.check(tmp_path, {}) is None
+
+    store(op="set", key=EXPIRING, value=b"damaged", ttl_ms=60_000)
+
+    assert backups.check(tmp_path, {}) == f"a backup has a damaged value of {EXPIRING}"
 
 
 @needs_linux
