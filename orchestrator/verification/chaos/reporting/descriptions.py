@@ -22,7 +22,7 @@ def describe(fault: Fault) -> str:
     if fault.action == "transfer":
         return f"transfer from {fault.leader} to {targets}"
     role = ""
-    if fault.leader in fault.targets:
+    if fault.leader in fault.targets and fault.action != "heal":
         leader = "the leader" if len(fault.targets) == 1 else f"{fault.leader} was the leader"
         role = f" ({leader} of term {fault.term})"
     if fault.action == "link":

@@ -165,3 +165,12 @@ def test_fault_description_names_the_leader_and_the_healed_links() -> None:
 
     assert describe(fault) == "isolate n1, which receives nothing (the leader of term 4)"
     assert describe_end(fault) == "healed: the isolation of n1"
+
+
+def test_description_of_a_heal_names_no_leader_that_could_be_taken_for_the_old_one() -> None:
+    fault = Fault(
+        number=1, line=1, action="heal", selector="all", planned_ms=0, at_ms=0,
+        targets=["n1", "n2", "n3"], leader="n1", term=6,
+    )  # fmt: skip
+
+    assert describe(fault) == "heal n1, n2, n3"
