@@ -43,7 +43,8 @@ OFFSETS = [80, *(band * 100 + k for band in range(3) for k in range(1, 5))]
 OPEN_TRANSACTION = 8
 """The number of the large transaction that is left open. It has staged ``STAGED``."""
 STAGED = {b"redis/9/first": b"1", b"redis/9/second": b"2"}
-_YEAR_S = 365 * 86_400
+_DECADES_S = 50 * 365 * 86_400
+"""Times to live and delays run while a cluster is stopped, so also in a recorded folder."""
 _YAML = {
     "state": """\
 cluster: kept
@@ -60,7 +61,7 @@ _COLLECTIONS = """\
 SELECT 7; RPUSH {tag}-list {numbers}; LPUSH {tag}-list x; LSET {tag}-list 5 y; LREM {tag}-list 0 9
 LINSERT {tag}-list AFTER 300 z; LTRIM {tag}-list 1 -2; BRPOP {tag}-list 0; LMPOP 1 {tag}-list LEFT
 LMOVE {tag}-list {tag}-list LEFT RIGHT; HSET {tag}-hash {numbers}; HINCRBY {tag}-hash 0 5
-HINCRBYFLOAT {tag}-hash 2 0.5; HDEL {tag}-hash 4; EXPIRE {tag}-hash 31536000
+HINCRBYFLOAT {tag}-hash 2 0.5; HDEL {tag}-hash 4; EXPIRE {tag}-hash 1576800000
 SADD {tag}-set {numbers}; SPOP {tag}-set 3; ZADD {tag}-zset {numbers} inf last
 ZINCRBY {tag}-zset 0.25 99; ZPOPMIN {tag}-zset; ZREMRANGEBYSCORE {tag}-zset 10 20
 XADD {tag}-stream 1-1 a 1; XADD {tag}-stream 2-1 a 2; XADD {tag}-stream MAXLEN 2 * b 3
@@ -120,12 +121,12 @@ def write_all_kinds(cache: Client, tag: str) -> None:
     cache.delete_range(start=f"{tag}/10", end=f"{tag}/15")
     cache.incr("counter", 7)
     cache.txn(then=[Set(f"{tag}/left", "1"), Set(f"{tag}/right", "2")])
-    cache.set(f"ttl/{tag}/fixed", "1", ttl=_YEAR_S)
-    cache.set(f"ttl/{tag}/sliding", "2", ttl=_YEAR_S, sliding=True)
-    cache.incr(f"ttl/{tag}/counter", ttl=_YEAR_S)
+    cache.set(f"ttl/{tag}/fixed", "1", ttl=_DECADES_S)
+    cache.set(f"ttl/{tag}/sliding", "2", ttl=_DECADES_S, sliding=True)
+    cache.incr(f"ttl/{tag}/counter", ttl=_DECADES_S)
     cache.set(f"ttl/{tag}/later", "3")
-    cache.expire(f"ttl/{tag}/later", _YEAR_S)
-    cache.set(f"ttl/{tag}/never", "4", ttl=_YEAR_S)
+    cache.expire(f"ttl/{tag}/later", _DECADES_S)
+    cache.set(f"ttl/{tag}/never", "4", ttl=_DECADES_S)
     cache.expire(f"ttl/{tag}/never", None)
 
 
@@ -155,7 +156,7 @@ def _write_version_6(cache: Client, tag: str) -> None:
     cache.set(f"{tag}/long".ljust(2_304, "k"), "a key of the greatest length")
     reports = cache.queue(f"reports-{tag}", max_attempts=1)
     reports.put_many(["done", "failed"])
-    reports.put("delayed", delay=_YEAR_S)
+    reports.put("delayed", delay=_DECADES_S)
     reports.get().ack()
     with contextlib.suppress(OSError), reports.get():
         raise OSError("no printer")
