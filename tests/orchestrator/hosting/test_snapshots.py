@@ -20,12 +20,14 @@ from orchestrator.errors import (
     TryAgain,
     UsageError,
 )
+from orchestrator.hosting.access import LocalAccess
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder import offline_export
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load, new_state, save
 from orchestrator.hosting.lifecycle import new_cluster
+from orchestrator.hosting.lifecycle import snapshots as local_saves
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
 from orchestrator.hosting.lifecycle.snapshots import restore_snapshot, save_snapshot
 from orchestrator.hosting.lifecycle.start import plan_start
@@ -319,6 +321,30 @@ def test_a_save_leaves_the_files_of_a_node_to_that_node(tmp_path: Path, monkeypa
         folders = {Path(call.args[0]).resolve().parent for call in open_file.call_args_list}
         assert saved.contents.keys == 3
         assert site.cluster.paths.data(saved.node).resolve() not in folders
+
+
+@pytest.mark.processes
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_a_save_waits_for_a_leader_that_is_busy_or_being_elected(
+    tmp_path: Path, monkeypatch, is_remote
+) -> None:
+    def without_leader(observe):
+        return lambda *given: msgspec.structs.replace(observe(*given), leader=None)
+
+    with TemporaryCluster(1, prefix="raftcache-test-") as site:
+        site.up()
+        for module, name in ((local_saves, "observe_once"), (snapshots, "current_view")):
+            monkeypatch.setattr(module, name, without_leader(getattr(module, name)))
+        paths, target = site.cluster.paths, tmp_path / "saved.snapshot"
+
+        if is_remote:
+            saved = snapshots.download_snapshot(
+                LocalAccess(paths), target, node=None, force=False, seconds=None, notify=print
+            )
+        else:
+            saved = save_snapshot(paths, target)
+
+        assert (saved.node, saved.is_current) == ("n1", True)
 
 
 def no_quorum(paths: Paths, target: Path) -> NoQuorum | None:
