@@ -20,7 +20,9 @@ from ...files import sync_folder
 from ..config import STATE_NAME
 from .paths import access_denied
 
-_NODE_FOLDER = re.compile(r"n\d+|all\.recovering|[\w-]+\.(removed|damaged)-\d{8}T.*")
+_NODE_FOLDER = re.compile(
+    r"n\d+|all\.(recovering|moving|moved-\w+)|[\w-]+\.(removed|damaged)-\d{8}T.*"
+)
 _STORED_FILE = re.compile(r"identity|wal-\d+\.seg|snapshot-\d+-\d+|.*\.snapshot")
 _NODE_FILE = re.compile(
     r"(identity|lock|claim)(\.tmp)?|(damaged-)?(wal|snapshot)-(\d{8}|\w+\.tmp).*"

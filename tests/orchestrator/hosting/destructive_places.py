@@ -47,6 +47,10 @@ PLACES = [
         ("recover --yes",),
     ),
     Place(
+        "`require_disposable`, and the old folders stay until the cluster is ready (test_move.py).",
+        {"orchestrator/hosting/lifecycle/move": 5},
+    ),
+    Place(
         "A majority has committed the change, and `require_disposable` precedes a deletion.",
         {
             "orchestrator/hosting/membership/effects": 5,

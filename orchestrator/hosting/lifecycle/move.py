@@ -1,0 +1,270 @@
+"""Moves a stopped cluster to other addresses.
+
+The addresses are in the log and in every snapshot, so a move makes a new cluster with the same
+data. It builds the new folders in ``Paths.moving``, stores the old state there, and exchanges the
+folders. Saving cluster.json commits the move: a repair undoes it before that point, and completes
+it afterwards. Both states are bootstrapped, so no command creates empty folders in between.
+
+The caller holds the lock, no process runs, and the durability is not ``memory``.
+"""
+
+import copy
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from raftcache.common.formats.incidents import is_still_damaged
+from raftcache.common.system.host import kernel_boot_id
+from raftcache.common.text.program import PROGRAM
+from raftcache.errors import RaftCacheError
+from raftcache.storage.clock_file import ClockFile, ClockRecord
+from raftcache.storage.directory import check_owner
+from raftcache.storage.files import OS_FILES
+from raftcache.storage.identity import IDENTITY_NAME
+from raftcache.storage.salvage import Directory, Salvage, salvage
+
+from ...display import from_here
+from ...errors import BadConfiguration, OrchestratorError
+from ...files import make_folder, sync_folder
+from ...progress import ProgressNotes
+from ...units import format_size
+from ..config.spec import NODES_MAX, PORT_BAND, Spec
+from ..folder.data_folders import cluster_id_in, delete_folder
+from ..folder.offline_export import ClusterData, open_snapshot, present_time_ms, replay
+from ..folder.paths import Paths
+from ..folder.state import ClusterState, load_existing, load_if_intact, new_record, save
+from ..guard import require_disposable
+from .new_cluster import bootstrap_nodes
+from .recovery_space import SEGMENTS_PER_NODE
+
+NOT_MOVED = (
+    "the cluster gets a new id, so open watches lose their positions, and `snapshot save --keep` "
+    "no longer deletes earlier backups"
+)
+_KEPT_PREFIX = "all.moved-"
+_NUMBERS = {f"n{number}": number for number in range(1, NODES_MAX + 1)}
+_FAILURES = (OSError, RaftCacheError, OrchestratorError)
+
+
+class DamagedFolder(BadConfiguration):
+    """The folders of the nodes are not fit for a move, and nothing was changed."""
+
+
+def moved_state(state: ClusterState, host: str, base_port: int) -> ClusterState:
+    """Return a copy whose nodes have other addresses. The caller sets those of the gateway."""
+    moved = copy.deepcopy(state)
+    moved.host, moved.base_port = host, base_port
+    names = {node.name for node in state.nodes}
+    unused = (number for name, number in _NUMBERS.items() if name not in names)
+    for node in moved.nodes:
+        place = new_record(node.name, host, base_port + (_NUMBERS.get(node.name) or next(unused)))
+        node.client, node.peer, node.events = place.client, place.peer, place.events
+    return moved
+
+
+def move_obstacle(paths: Paths, state: ClusterState) -> tuple[str, str] | None:
+    """Return the kind and the description of what prevents a move, without reading any data."""
+    if state.change is not None or len(state.voters()) < len(state.nodes):
+        return "change", "a change of members is not finished"
+    if state.restoring or paths.recovery_snapshot.exists():
+        return "folder", "a restore or a recovery was interrupted, so some nodes have no data"
+    for node in state.nodes:
+        folder = paths.data(node.name)
+        if folder.is_symlink() or os.path.ismount(folder):
+            return "volume", f"{from_here(folder)} is a link or a volume, which a move would lose"
+        is_own = cluster_id_in(folder / IDENTITY_NAME) == state.cluster_id
+        if not is_own or is_still_damaged(paths.log(node.name), folder):
+            return "folder", f"the folder of {node.name} is missing or damaged"
+    ports = {(name, purpose): port for name, purpose, port in state.ports()}
+    for name in state.voters():
+        if name not in _NUMBERS or ports[name, "peers"] != ports[name, "clients"] + PORT_BAND:
+            return "names", f"the node {name} has a name or a peer port of its own"
+    return None
+
+
+def move_cluster(
+    paths: Paths, old: ClusterState, new: ClusterState, spec: Spec, notify: Callable[[str], None]
+) -> None:
+    """Move the data to the nodes of ``new``, give that state a new id, and save it.
+
+    The old folders are kept until :func:`end_move`.
+
+    Raises:
+        DamagedFolder: nothing was changed.
+        BadConfiguration: the file system refused, and the cluster keeps its old addresses.
+    """
+    assert not is_move_interrupted(paths), "the caller repairs an earlier move first"
+    require_disposable(paths, [paths.data(name) for name in old.voters()])
+    notes = ProgressNotes(notify)
+    try:
+        found = _read_folders(paths, old, notes)
+        new.renew()
+        _build_folders(paths, new, spec, found, notes)
+        save(_kept(paths), load_existing(paths))
+        for name in old.voters():
+            _move_folder(name, paths, _kept(paths))
+            _move_folder(name, _staged(paths), paths)
+        new.bootstrapped, new.folder = True, str(paths.state)
+        save(paths, new)
+        _complete(paths, new)
+    except DamagedFolder:
+        raise
+    except _FAILURES as error:
+        with suppress(*_FAILURES):  # The next `up` tries again.
+            _undo(paths)
+        raise BadConfiguration(
+            f"the move to other addresses has failed, and no data is lost: {error}",
+            hint=f"correct that, or undo the edit of {paths.file_name}; then:  {PROGRAM} up",
+        ) from error
+
+
+def is_move_interrupted(paths: Paths) -> bool:
+    """Return whether :func:`repair_move` must run before the folders of the nodes are used."""
+    return paths.moving.exists()
+
+
+def repair_move(paths: Paths, notify: Callable[[str], None]) -> None:
+    """Complete an interrupted move if it was committed, and otherwise undo it."""
+    if not is_move_interrupted(paths):
+        return
+    require_disposable(paths, [paths.moving])
+    old, state = _stored_state(_kept(paths)), load_if_intact(paths)
+    # If cluster.json was lost, a single exchanged folder can give the rebuilt state the new id.
+    is_exchanged = not any(_staged(paths).nodes.glob("*"))
+    if old and state and state.cluster_id != old.cluster_id and is_exchanged:
+        _complete(paths, state)
+        notify("an interrupted move to other addresses was completed")
+    else:
+        _undo(paths)
+        notify("an interrupted move to other addresses was undone")
+
+
+def end_move(paths: Paths) -> None:
+    """Delete the old folders of all completed moves, once the cluster is ready."""
+    for folder in paths.nodes.glob(f"{_KEPT_PREFIX}*"):
+        delete_folder(folder)
+
+
+def _kept(paths: Paths) -> Paths:
+    """Return where a move puts the old state and the old folders."""
+    return Paths(paths.moving, None)
+
+
+def _staged(paths: Paths) -> Paths:
+    """Return where a move builds the new folders."""
+    return Paths(paths.moving / "new", None)
+
+
+def _stored_state(paths: Paths) -> ClusterState | None:
+    """Return cluster.json as it was written, without the corrections of ``load``."""
+    with suppress(FileNotFoundError, msgspec.DecodeError):
+        return msgspec.json.decode(paths.cluster_json.read_bytes(), type=ClusterState)
+    return None
+
+
+def _read_folders(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Salvage:
+    """Check all folders, and return the most up-to-date log, which has every committed entry."""
+    directories = {
+        name: Directory(OS_FILES, str(paths.data(name)), state.cluster_id, kernel_boot_id())
+        for name in state.voters()
+    }
+    found = salvage(directories, notes.say)
+    damaged = [name for name, own in found.findings.items() if own.is_damaged or own.lacks_snapshot]
+    members = {member.node_id for member in found.configuration.members}
+    if damaged and not (found.is_complete and _was_copied_in_use(paths)):
+        problem = f"the data of {', '.join(damaged)} is damaged"
+    elif members != set(directories) or not found.is_complete:
+        problem = "the members in the log differ from the nodes in this folder"
+    else:
+        return found
+    raise DamagedFolder(
+        f"nothing was moved: {problem}",
+        hint=f"undo the edit of {paths.file_name}; `{PROGRAM} up` then says how to repair that",
+    )
+
+
+def _was_copied_in_use(paths: Paths) -> bool:
+    """Return whether this is a copy of a running cluster, whose writes may have torn a folder."""
+    state = _stored_state(paths)
+    if state is None or not state.run_id or not state.folder:
+        return False
+    original = Path(state.folder)
+    return original.exists() and not original.samefile(paths.state)
+
+
+def _build_folders(
+    paths: Paths, new: ClusterState, spec: Spec, found: Salvage, notes: ProgressNotes
+) -> None:
+    """Create the new folders from a node's kind of snapshot, which has sessions and history."""
+    staged = _staged(paths)
+    make_folder(_kept(paths).nodes)
+    machine = replay(found.snapshot, found.log.entries, notes)
+    data = ClusterData("", machine, found.configuration, found.log.end.term)
+    if machine.last_applied:
+        with open_snapshot(data, new.cluster_id, paths.moving, notes) as seed:
+            node_bytes = seed.size_bytes + SEGMENTS_PER_NODE * spec.segment_bytes
+            _require_space(paths, len(new.nodes) * node_bytes)
+            notes.say("writing the new folders of the nodes")
+            bootstrap_nodes(staged, new, spec, seed)
+    else:
+        bootstrap_nodes(staged, new, spec)
+    if clock := _clock_of(paths, found):
+        for name in new.voters():
+            folder = str(staged.data(name))
+            identity = check_owner(OS_FILES, folder, new.cluster_id, name, None)
+            if not ClockFile(OS_FILES, folder, identity).write(clock):
+                raise BadConfiguration(f"the disk of {from_here(paths.nodes)} is full or faulty")
+
+
+def _require_space(paths: Paths, size: int) -> None:
+    if (free := OS_FILES.free_bytes(str(paths.nodes))) < size:
+        raise BadConfiguration(
+            f"the disk of {from_here(paths.nodes)} needs {format_size(size - free)} more free space"
+        )
+
+
+def _clock_of(paths: Paths, found: Salvage) -> ClockRecord | None:
+    """Return the record by which the new nodes count the time of the stop.
+
+    A node that lacks entries may not know for how long the clock had stopped before them. Among
+    the others, the earliest time expires no key too soon.
+    """
+    records = {}
+    for name, own in found.findings.items():
+        folder = str(paths.data(name))
+        is_current = own.end is not None and own.end >= found.log.end
+        record = own.identity and ClockFile(OS_FILES, folder, own.identity).read()
+        if is_current and record:
+            records[present_time_ms(folder, own.identity)] = record
+    return records[min(records)] if records else None
+
+
+def _move_folder(name: str, source: Paths, target: Paths) -> None:
+    source.data(name).rename(target.data(name))
+    sync_folder(target.nodes)
+    sync_folder(source.nodes)
+
+
+def _complete(paths: Paths, new: ClusterState) -> None:
+    """Delete the settings with the old addresses, and leave the old folders to ``end_move``."""
+    for file in (*paths.run.glob("*.json"), paths.conf):
+        file.unlink(missing_ok=True)
+    sync_folder(paths.run)
+    paths.moving.rename(paths.nodes / f"{_KEPT_PREFIX}{new.cluster_id}")
+    sync_folder(paths.nodes)
+
+
+def _undo(paths: Paths) -> None:
+    """Put the old folders and the old state back, and delete the new folders, which never ran."""
+    kept = _kept(paths)
+    for folder in sorted(kept.nodes.glob("*")):
+        if paths.data(folder.name).exists():
+            _move_folder(folder.name, paths, _staged(paths))
+        _move_folder(folder.name, kept, paths)
+    if (old := _stored_state(kept)) and old != _stored_state(paths):
+        save(paths, old)
+    delete_folder(paths.moving)
+    sync_folder(paths.nodes)
