@@ -94,7 +94,7 @@ def report_stop(console: Console, stopped: StopResult) -> int:
         console.say(f"NOT down: {did}, but this is left:")
         for leftover in left.found:
             console.say(f"  {leftover}")
-    if stopped.wiped:
+    if stopped.deleted and not left.found:
         console.say(stopped.deleted)
     console.document(
         ok=not left.found,

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import msgspec
 
-from raftcache.common.system.process_details import arguments_of
+from raftcache.common.process.environment import RUN_ID_VARIABLE
+from raftcache.common.system.process_details import all_pids, arguments_of, variable_of
 from raftcache.common.system.process_state import Process, send
 from raftcache.common.system.unix_sockets import accepts_connections
 from raftcache.common.text.program import PROGRAM
@@ -19,7 +20,7 @@ from ...display import from_here
 from ...errors import NoCluster, TryAgain
 from ..config import STATE_NAME
 from ..config.spec import GATEWAY
-from ..folder.data_folders import delete_all, node_folders
+from ..folder.data_folders import delete_all, has_files, node_folders
 from ..folder.deleted_folder import has_data_on_disk
 from ..folder.own_file import require_own_file
 from ..folder.paths import Paths
@@ -36,7 +37,7 @@ from ..guard import require_disposable, require_stoppable, require_visible
 from ..last_copy import OnlyCopy
 from ..processes.ports import is_free, is_used_by_others, owner_of
 from ..processes.process import Extension, command_line, processes_of_run, terminate, wait_gone
-from ..processes.runs import Run, find_runs, run_in
+from ..processes.runs import Run, belongs_to, find_runs, run_in
 from ..supervision.supervisor import GATEWAY_STOP_SECONDS, Supervisor
 from .final_snapshots import take_final_snapshots
 
@@ -74,7 +75,7 @@ class StopResult(msgspec.Struct, frozen=True):
     seconds: float
     wiped: bool
     deleted: str = ""
-    """Names the cluster and the folders that were wiped."""
+    """Names the cluster and the folders that were wiped, or says that there was no cluster."""
 
 
 def stop_cluster(
@@ -90,7 +91,8 @@ def stop_cluster(
     take no snapshot to shorten their next start.
 
     Raises:
-        NoCluster: there is no cluster in this folder.
+        NoCluster: there is no cluster in this folder. A wipe accepts that, unless data is left, or
+            the folder was named and does not exist.
         OnlyCopy: the data is only in memory, although it should be on disk.
     """
     run = run_in(paths.run)
@@ -99,14 +101,47 @@ def stop_cluster(
         require_own_file(paths, state)
         _warn_of_loss(run, state, notify)
         return _end_out_of_reach(run)
-
-    def load_cluster() -> ClusterState:
-        """A wipe also deletes a cluster whose creation has failed."""
-        return (load(paths) if wipe else None) or load_existing(paths)
-
-    load_cluster()  # the lock file needs the folder
+    # A wipe also deletes a cluster whose creation has failed.
+    load_cluster = load if wipe else load_existing
+    if load_cluster(paths) is None and not paths.lock.is_file():  # Locking would create that file.
+        return _confirm_absence(paths)
     with locked(paths, "down"):
-        return end_run(paths, load_cluster(), wipe=wipe, at_once=at_once, notify=notify)
+        if (state := load_cluster(paths)) is None:
+            return _confirm_absence(paths)
+        return end_run(paths, state, wipe=wipe, at_once=at_once, notify=notify)
+
+
+def _confirm_absence(paths: Paths) -> StopResult:
+    """Return the result of a wipe that has found no cluster, with any processes that are left.
+
+    Raises:
+        NoCluster: data is left, or the state folder may be misspelt or on a missing disk.
+    """
+    absent = f"there is no cluster in {from_here(paths.state)}"
+    is_default = paths.file is not None and paths.state == paths.file.with_name(STATE_NAME)
+    must_exist = not is_default or paths.is_named_by_state or paths.state.is_symlink()
+    if must_exist and not paths.state.is_dir():
+        raise NoCluster(f"{absent}: that folder does not exist", hint="check its path")
+    require_visible(paths, "")
+    for folder in (paths.nodes, paths.state / "discarded"):
+        if has_files(folder):
+            raise NoCluster(
+                f"{absent}, but data is left in {from_here(folder)}",
+                hint=f"{PROGRAM} up --wipe && {PROGRAM} down --wipe   deletes it",
+            )
+    processes = [
+        f"pid {pid}: {command_line(pid)}"
+        for pid in all_pids()
+        if belongs_to(pid, paths.run) and variable_of(pid, RUN_ID_VARIABLE)
+    ]
+    return StopResult(
+        stopped=0,
+        killed=0,
+        leftovers=Leftovers(processes=processes, ports=[], sockets=[]),
+        seconds=0.0,
+        wiped=False,
+        deleted=f"{absent}, so nothing was deleted",
+    )
 
 
 def stop_run(run_id: str, notify: Callable[[str], None] = lambda _: None) -> StopResult:
