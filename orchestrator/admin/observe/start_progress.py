@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
+from raftcache.common.system.process_state import age_seconds
 from raftcache.status import Status
 
 from ...progress import Deadline, ProgressNotes
@@ -12,6 +13,8 @@ from ...units import format_size
 from .view import ClusterView, NodeView
 
 UPDATE_SECONDS: Final = 1.0
+STARTING_SECONDS: Final = 30.0
+"""How long a new process may need for its first answer on a busy host."""
 _RESTORED: Final = re.compile(r"restored (\d+) % of the snapshot$")
 """What a node writes to its log before it can answer requests."""
 _APPLYING: Final = "applying"
@@ -81,8 +84,9 @@ class StartProgress:
 
     def _step_of(self, node: NodeView, view: ClusterView) -> _Phase:
         if node.applied is not None and node.reported.requests_wait_for == "expiry":
-            words = f"removes expired keys ({node.reported.sizes.keys:,} still stored)"
-            return _Phase("expiring", node.applied, words)
+            keys = node.reported.sizes.keys
+            words = f"removes expired keys ({keys:,} still stored)"
+            return _Phase("expiring", node.applied, words if keys else "takes over as the leader")
         if node.applied is not None:
             return _transfer(node, view) or _applying(node.applied, view)
         found = [_RESTORED.search(line) for line in self._last_log_lines(node.name)]
@@ -90,7 +94,17 @@ class StartProgress:
         words = _WITHOUT_ANSWER.get(node.state, "does not answer")
         if done and node.has_process:
             words = f"has restored {done} % of its snapshot"
+        elif node.state == "silent" and self._is_new(node):
+            words = "is starting"
         return _Phase("starting", done, words)
+
+    def _is_new(self, node: NodeView) -> bool:
+        """Return whether a node was started recently, and has shown no progress yet.
+
+        supervisord reports a process as starting only during its first second.
+        """
+        age = None if node.pid is None else age_seconds(node.pid)
+        return age is not None and age < STARTING_SECONDS and not self._farthest.get(node.name)
 
 
 def _transfer(node: NodeView, view: ClusterView) -> _Phase | None:

@@ -9,6 +9,7 @@ the clock is set, and does not show that a process has begun to exit.
 import os
 import signal
 import sys
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -103,6 +104,15 @@ def _sample_from_psutil(process: "psutil.Process") -> Sample | None:
         parent_pid=facts["ppid"] or 0,
         exiting=has_ended,
     )
+
+
+def age_seconds(pid: int) -> float | None:
+    """Return how long ago a process was started; None if there is none, or if that is hidden."""
+    if sys.platform == "linux":
+        seen = _sample_from_proc(pid)
+        uptime = time.clock_gettime(time.CLOCK_BOOTTIME)
+        return None if seen is None else uptime - seen.created / os.sysconf("SC_CLK_TCK")
+    return ask_psutil(pid, lambda process: time.time() - process.create_time())
 
 
 def identify(pid: int) -> Process | None:

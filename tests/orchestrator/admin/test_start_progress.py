@@ -1,6 +1,7 @@
 """A start reports its progress, and fails only if no node makes any."""
 
 import itertools
+import os
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -31,6 +32,7 @@ class Start:
         self.clock = SimpleNamespace(now=0.0, monotonic=lambda: self.clock.now)
         monkeypatch.setattr(start_progress, "time", self.clock)
         monkeypatch.setattr(progress, "time", self.clock)
+        monkeypatch.setattr(start_progress, "age_seconds", lambda _: None)
         paths = Paths(folder / "cluster.yaml", folder)
         self._log = paths.log("n1")
         self._log.parent.mkdir(parents=True)
@@ -176,6 +178,29 @@ def test_a_node_without_an_answer_is_only_called_starting_if_it_is(start, state,
     assert start.lines == [f"waiting: n1 {words}"]
 
 
+def test_a_silent_node_is_starting_only_while_its_process_is_new(start, monkeypatch):
+    monkeypatch.setattr(start_progress, "age_seconds", lambda _: start.clock.now)
+
+    waits = [start.see(25, view_of(node("n1", state="silent"))) for _ in range(3)]
+
+    assert start.lines[:2] == ["waiting: n1 is starting", "waiting: n1 does not answer"]
+    assert waits == [True, True, False]
+
+
+def test_a_node_that_has_answered_is_no_longer_starting(start, monkeypatch):
+    monkeypatch.setattr(start_progress, "age_seconds", lambda _: 5)
+
+    start.pass_time(3, applied=0)
+    start.see(3, view_of(node("n1", state="silent")))
+
+    assert start.lines[-1] == "waiting: n1 does not answer"
+
+
+def test_a_process_is_not_older_than_its_parent():
+    assert 0 < start_progress.age_seconds(os.getpid()) <= start_progress.age_seconds(os.getppid())
+    assert start_progress.age_seconds(0) is None
+
+
 def test_a_start_that_a_full_disk_prevents_names_the_disk(tmp_path: Path) -> None:
     view = applying(2_000)
     full = {"alarms": ["no_space: the disk is full"]}
@@ -294,6 +319,12 @@ def test_the_removal_of_expired_keys_is_progress_while_it_advances(start):
 
     assert waits == [True, True, True, True, False]
     assert start.lines[0] == "waiting: n1 removes expired keys (8,000 still stored)"
+
+
+def test_a_leader_without_keys_is_not_said_to_remove_any(start):
+    start.see(3, expiring(9))
+
+    assert start.lines == ["waiting: n1 takes over as the leader"]
 
 
 def test_the_start_of_a_follower_waits_for_the_removal_of_expired_keys(tmp_path, monkeypatch):
