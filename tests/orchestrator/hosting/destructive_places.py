@@ -127,7 +127,7 @@ PLACES = [
             "orchestrator/hosting/processes/watchdog": 1,
             "orchestrator/hosting/readiness": 1,
             "orchestrator/hosting/standalone/launch": 2,
-            "orchestrator/hosting/supervision/gateway": 6,
+            "orchestrator/hosting/supervision/gateway": 7,
             "orchestrator/hosting/supervision/handover": 1,
             "orchestrator/hosting/supervision/password": 1,
             "orchestrator/hosting/supervision/supervisord": 2,

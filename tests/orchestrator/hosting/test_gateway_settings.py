@@ -255,3 +255,11 @@ def test_a_taken_address_of_another_interface_is_refused_before_a_restart(paths:
         _require_usable_addresses(paths, state, held={state.redis})
         with pytest.raises(BadConfiguration, match=r"gateway\.redis: .* is in use"):
             _require_usable_addresses(paths, state, held=set())
+
+
+def test_a_removed_gateway_has_no_settings_to_start_with(paths: Paths) -> None:
+    gateway.write_settings(paths, state_of(SPEC), SPEC)
+
+    gateway.apply_settings(paths, state_of(Spec()), Spec())
+
+    assert not paths.settings(GATEWAY).exists()
