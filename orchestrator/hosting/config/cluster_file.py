@@ -1,4 +1,4 @@
-"""Reads and checks cluster.yaml, and reports all problems with line and column.
+"""Reads and checks cluster.yaml, and reports problems with line and column.
 
 The rules of single settings are in :mod:`.table`; rules that involve several settings are here.
 """
@@ -44,7 +44,7 @@ def read_spec(path: Path) -> ParsedSpec:
     """Read and check a cluster.yaml.
 
     Raises:
-        BadConfiguration: the message has a line for every problem: ``file:line:column: what``.
+        BadConfiguration: the message lists the first problems: ``file:line:column: what``.
     """
     return parse_spec(read_file(path), path.name)
 

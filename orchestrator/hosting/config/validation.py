@@ -1,4 +1,4 @@
-"""Checks a YAML tree by a table of settings, and reports all problems with their positions.
+"""Checks a YAML tree by a table of settings, and reports problems with their positions.
 
 Each value has a :data:`Check`. Conditions between several values are left to the caller.
 """
@@ -12,11 +12,14 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from ...display import shorten
+from ...display import counted, shorten
 from ...errors import BadConfiguration, file_error
 from ...units import parse_duration_ms, parse_size_bytes, write_size
 from .characters import unusual_character
 from .yaml_tree import MalformedText, Mapping, Mark, Node, Problem, Scalar, Sequence
+
+PROBLEMS_SHOWN_MAX = 20
+"""About one screen."""
 
 Check: TypeAlias = Callable[[Scalar], Any]
 """Converts a scalar; raises ``ValueError`` with the reason."""
@@ -146,9 +149,12 @@ def parse_file(data: bytes, name: str, free_text: Collection[str] = ()) -> Node 
 
 
 def configuration_error(name: str, problems: Iterable[Problem]) -> BadConfiguration:
-    """Return an error with all problems of a file, a line each."""
+    """Return an error with the first problems of a file, a line each."""
     ordered = sorted(problems, key=lambda problem: problem.mark)
-    return BadConfiguration("\n".join(format_problem(name, problem) for problem in ordered))
+    lines = [format_problem(name, problem) for problem in ordered[:PROBLEMS_SHOWN_MAX]]
+    if rest := len(ordered) - len(lines):
+        lines.append(f"{name}: {counted(rest, 'more problem')}; correct those above first")
+    return BadConfiguration("\n".join(lines))
 
 
 def format_problem(name: str, problem: Problem) -> str:

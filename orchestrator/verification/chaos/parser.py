@@ -1,4 +1,4 @@
-"""Reads scenario files, and reports all problems with their lines and the allowed values.
+"""Reads scenario files, and reports problems with their lines and the allowed values.
 
 The grammar is the tables at the bottom.
 """
@@ -84,7 +84,7 @@ def read_scenario(
     ``members`` are the nodes of a running cluster. They apply if the file allows their number.
 
     Raises:
-        BadConfiguration: the message has a line for every problem: ``file:line:column: what``.
+        BadConfiguration: the message lists the first problems: ``file:line:column: what``.
     """
     return parse_scenario(read_file(path), path.name, nodes=nodes, members=members)
 

@@ -190,3 +190,22 @@ def test_a_gateway_with_tls_may_listen_anywhere() -> None:
 def test_doubtful_settings_are_accepted_with_a_warning(text, beginning):
     [warning] = parse_spec(text.encode()).warnings
     assert warning.startswith(f"cluster.yaml:{beginning}")
+
+
+@pytest.mark.parametrize(("count", "rest"), [(20, []), (50, ["cluster.yaml: 30 more problems"])])
+def test_only_the_first_problems_are_listed(count, rest):
+    lines = refusal("".join(f"x{n}: 1\n" for n in range(count))).splitlines()
+
+    assert lines[19].startswith("cluster.yaml:20:1: unknown setting")
+    assert [line.partition(";")[0] for line in lines[20:]] == rest
+
+
+@pytest.mark.parametrize("line", ["x{}: 1\n", "- {}\n", "- []\n"])
+def test_a_file_with_too_many_values_is_not_read_to_its_end(line, monkeypatch):
+    monkeypatch.setattr("orchestrator.hosting.config.yaml_text.VALUES_MAX", 50)
+
+    assert "more than 50 names and values" in refusal("".join(map(line.format, range(60))) + "\t]")
+
+
+def test_hosts_are_counted_before_they_are_compared():
+    assert "500 are too many" in refusal("hosts: " + ",".join(["a"] * 500))
