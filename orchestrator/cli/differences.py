@@ -33,10 +33,9 @@ def describe_comparison(comparison: Comparison) -> list[str]:
 
 def describe_applied(applied: AppliedSetting) -> str:
     """Return the line about a setting that was changed."""
-    change = f"{applied.setting}: {applied.value} (was {applied.previous})"
     if applied.setting == "nodes":
-        return f"applied {change} by adding {list_processes(applied.processes)}"
-    return f"applied {change} to {list_processes(applied.processes)}"
+        return f"applied {applied} by adding {list_processes(applied.processes)}"
+    return f"applied {applied} to {list_processes(applied.processes)}"
 
 
 def describe_speed(slow: int) -> list[str]:

@@ -19,6 +19,7 @@ from .folder.paths import Paths
 from .folder.state import ClusterState
 from .supervision.supervisor import NEVER_RESTARTED, Child, Supervisor
 
+READY_SECONDS_MAX = 60.0
 POLL_SECONDS = 0.02
 POLL_SHARE = 0.02
 """The time between two polls, as a share of the time so far. Polls slow down nodes that restore."""
@@ -43,6 +44,7 @@ def await_ready(
     names: Iterable[str],
     notify: Callable[[str], None] = lambda _: None,
     on_delay: Callable[[], None] | None = None,
+    needs_leader: bool = True,
 ) -> ClusterView:
     """Wait until there is a leader and the named nodes have caught up with it.
 
@@ -52,7 +54,8 @@ def await_ready(
     If a node can't start, this still waits for the others, so that the rest of the cluster works.
     A node that restores much data may take as long as it needs: the wait ends after ``seconds`` in
     which no node made progress. ``notify`` receives a line about the progress every two seconds.
-    ``on_delay`` is called once if there is a leader, but nodes are late.
+    ``on_delay`` is called once if there is a leader, but nodes are late. Without ``needs_leader``,
+    the nodes only have to answer.
 
     Raises:
         Unfinished: some node was not ready, and made no progress, or too many have lost their data.
@@ -70,6 +73,8 @@ def await_ready(
             # The time for an answer grows, so that a slow node does not count as silent for ever.
             ask_seconds = max(WAIT_ASK_SECONDS, POLL_SHARE * (time.monotonic() - began))
             view = observe(paths, state, prober, ask_seconds)
+            if not needs_leader and wanted <= view.statuses.keys():
+                return view
             diagnosis = view.diagnose()
             missing = diagnosis.missing_majority()
             awaited = _awaited(view, diagnosis)
@@ -87,7 +92,7 @@ def await_ready(
                 on_delay()
                 on_delay = None
             # First, so that the view in the error is newer than the last failure.
-            only_failed = is_settled and set(not_ready) <= set(failed)
+            only_failed = (is_settled or not needs_leader) and set(not_ready) <= set(failed)
             find_unrecoverable(supervisor, not_ready, failed)
             progress.update(view, not_ready)
             is_late = deadline.has_passed or _lacks_files(view, not_ready, began)

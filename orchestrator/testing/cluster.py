@@ -15,8 +15,8 @@ from ..errors import OrchestratorError, UsageError
 from ..hosting.cluster import Cluster
 from ..hosting.folder.logs import last_lines
 from ..hosting.lifecycle import process_control
-from ..hosting.lifecycle.start import READY_SECONDS_MAX
 from ..hosting.processes.child_environment import child_environment
+from ..hosting.readiness import READY_SECONDS_MAX
 from ..hosting.temporary import TemporaryCluster
 from .recording import Recordable, Recording, RecordingClient, assert_linearizable
 

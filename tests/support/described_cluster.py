@@ -21,11 +21,14 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.fault_file import FaultFile
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import MEMORY, new_state, save
-from orchestrator.hosting.lifecycle import differences, final_snapshots, link_rules, process_faults
+from orchestrator.hosting.lifecycle import final_snapshots, link_rules, process_faults
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
+from orchestrator.hosting.lifecycle.planning.inputs import Request
+from orchestrator.hosting.lifecycle.planning.planner import make_plan
 from orchestrator.hosting.supervision.supervisor import Child, Supervisor
 from orchestrator.testing.pool import DURABILITIES
 from orchestrator.verification.chaos.play import own_faults
+from tests.support.observed import observed
 
 BUILD = "1.0+0"
 FAULTS = ("no fault", "paused", "killed", "isolated")
@@ -95,6 +98,11 @@ class DescribedCluster:
         }
         return view_of(self.state, self._replies(self.names), processes, supervisor_running=True)
 
+    def plan(self, **edits):
+        """Return the plan of `up` after these edits of the settings."""
+        request = Request(spec=msgspec.structs.replace(self.spec, **edits), build=BUILD)
+        return make_plan(request, observed(self.state, self.spec, self.view()))
+
     def replace_processes(self, monkeypatch):
         """Answer in place of supervisord and the nodes. No socket is opened, no signal is sent."""
         patch = monkeypatch.setattr
@@ -111,7 +119,6 @@ class DescribedCluster:
             patch(module, "accepts_connections", self._accepts_connections)
         patch(last_copy, "is_listening", lambda _: True)
         patch(last_copy, "is_in_use", lambda folder: folder.exists())
-        patch(differences, "build_in", lambda: BUILD)
         patch(link_rules, "_running", lambda *_: [])
         patch(process_faults, "_apply_states", self._apply_states)
 

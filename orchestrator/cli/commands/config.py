@@ -75,7 +75,7 @@ def recognise(path: Path) -> Literal["spec", "scenario", "history"]:
 def run_check(call: CommandCall) -> int:
     """Check a cluster.yaml or a scenario without starting anything.
 
-    Every problem is printed with its line and column; exit code 78 if there is any. For a recorded
+    Problems are printed with their line and column; exit code 78 if there is any. For a recorded
     history of operations, check instead whether it is linearizable; exit code 1 if it is not.
 
     Examples:

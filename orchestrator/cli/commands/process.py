@@ -25,10 +25,9 @@ from ...hosting.folder.fault_file import FaultFile
 from ...hosting.folder.state import MEMORY, load_existing
 from ...hosting.lifecycle import process_control
 from ...hosting.lifecycle.cleanup import CleanupStack
-from ...hosting.lifecycle.differences import compare
+from ...hosting.lifecycle.planning.processes import compare
 from ...hosting.lifecycle.process_control import without_gateway
 from ...hosting.lifecycle.process_faults import restore_processes
-from ...hosting.supervision.gateway import read_status
 from ..command import CommandCall, argument, command, switch, to_seconds
 from ..console import Console
 from ..differences import describe_comparison, list_processes
@@ -299,9 +298,7 @@ def run_restart(call: CommandCall) -> None:
         console.say(_NONE_IS_DOWN)
     fields = _report_started(console, "restarted", names, view, began)
     state = load_existing(call.paths)
-    for line in describe_comparison(
-        compare(call.paths, state, view, read_status(call.paths, state))
-    ):
+    for line in describe_comparison(compare(call.paths, state, view)):
         console.note(line)
     console.document(**_processes_as_json(names), **fields)
 

@@ -63,6 +63,11 @@ def require_own_file(paths: Paths, state: KnownCluster | None) -> None:
         raise _other_cluster(paths, file, state)
 
 
+def records_file(paths: Paths, state: KnownCluster) -> bool:
+    """Return whether the state names the file of this command, rather than a similar file."""
+    return bool(state.file and paths.file and _is_recorded(paths, paths.file, state))
+
+
 def _is_recorded(paths: Paths, file: Path, state: KnownCluster) -> bool:
     recorded = Path(os.path.normpath(paths.state / state.file))
     return (recorded.parent.resolve(), recorded.name) == (file.parent.resolve(), file.name)

@@ -5,6 +5,7 @@ has the identity, nodes and ports of the cluster, the wanted state of each node 
 on purpose), and an unfinished membership change.
 """
 
+import copy
 import fcntl
 import os
 import secrets
@@ -12,6 +13,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -21,7 +23,7 @@ from raftcache.common.text.program import PROGRAM
 from ...admin.cluster import ClusterInfo, MembershipChange, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
-from ..config.spec import GATEWAY, PORT_BAND, Spec
+from ..config.spec import GATEWAY, NODES_MAX, PORT_BAND, Spec
 from ..processes.runs import belongs_to, run_in, settle_move
 from .own_file import require_own_file
 from .paths import Paths, access_denied
@@ -33,6 +35,8 @@ GROWTH_BYTES = 512
 """Reserve of the state file, by which its content may grow on a full disk."""
 MEMORY = "memory"
 """The durability with which nodes keep nothing on disk."""
+NODE_NUMBERS = {f"n{number}": number for number in range(1, NODES_MAX + 1)}
+"""The usual names of nodes, with the offsets of their ports from ``base_port``."""
 
 
 class DamagedState(BadConfiguration):
@@ -63,6 +67,9 @@ class ClusterState(ClusterInfo, kw_only=True):
 
     authentication: bool = False
     """The value at the last `up`: whether the nodes require a credential."""
+
+    settings: dict[str, Any] = msgspec.field(default_factory=dict)
+    """The settings of nodes that `up` has last accepted, which a node gets when it is restarted."""
 
     slow: int = 1
     """The factor of `up --slow` in the present or last run."""
@@ -166,6 +173,20 @@ def new_state(spec: Spec, nodes: int, base_port: int) -> ClusterState:
         nodes_in_file=spec.nodes,
         is_size_intended=True,
     )
+
+
+def moved_state(state: ClusterState, host: str, base_port: int) -> ClusterState:
+    """Return a copy whose nodes have other addresses. The caller sets those of the gateway."""
+    moved = copy.deepcopy(state)
+    moved.host, moved.base_port = host, base_port
+    names = {node.name for node in state.nodes}
+    unused = (number for name, number in NODE_NUMBERS.items() if name not in names)
+    for node in moved.nodes:
+        place = new_record(
+            node.name, host, base_port + (NODE_NUMBERS.get(node.name) or next(unused))
+        )
+        node.client, node.peer, node.events = place.client, place.peer, place.events
+    return moved
 
 
 def first_nodes(host: str, base_port: int, count: int) -> list[NodeRecord]:

@@ -8,7 +8,6 @@ it afterwards. Both states are bootstrapped, so no command creates empty folders
 The caller holds the lock, no process runs, and the durability is not ``memory``.
 """
 
-import copy
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -31,21 +30,16 @@ from ...errors import BadConfiguration, OrchestratorError
 from ...files import make_folder, sync_folder
 from ...progress import ProgressNotes
 from ...units import format_size
-from ..config.spec import NODES_MAX, PORT_BAND, Spec
+from ..config.spec import PORT_BAND, Spec
 from ..folder.data_folders import cluster_id_in, delete_folder
 from ..folder.offline_export import ClusterData, open_snapshot, present_time_ms, replay
 from ..folder.paths import Paths
-from ..folder.state import ClusterState, load_existing, load_if_intact, new_record, save
+from ..folder.state import NODE_NUMBERS, ClusterState, load_existing, load_if_intact, save
 from ..guard import require_disposable
 from .new_cluster import bootstrap_nodes
 from .recovery_space import SEGMENTS_PER_NODE
 
-NOT_MOVED = (
-    "the cluster gets a new id, so open watches lose their positions, and `snapshot save --keep` "
-    "no longer deletes earlier backups"
-)
 _KEPT_PREFIX = "all.moved-"
-_NUMBERS = {f"n{number}": number for number in range(1, NODES_MAX + 1)}
 _FAILURES = (OSError, RaftCacheError, OrchestratorError)
 
 
@@ -53,36 +47,27 @@ class DamagedFolder(BadConfiguration):
     """The folders of the nodes are not fit for a move, and nothing was changed."""
 
 
-def moved_state(state: ClusterState, host: str, base_port: int) -> ClusterState:
-    """Return a copy whose nodes have other addresses. The caller sets those of the gateway."""
-    moved = copy.deepcopy(state)
-    moved.host, moved.base_port = host, base_port
-    names = {node.name for node in state.nodes}
-    unused = (number for name, number in _NUMBERS.items() if name not in names)
-    for node in moved.nodes:
-        place = new_record(node.name, host, base_port + (_NUMBERS.get(node.name) or next(unused)))
-        node.client, node.peer, node.events = place.client, place.peer, place.events
-    return moved
+def move_obstacle(paths: Paths, state: ClusterState, *, is_copy: bool = False) -> str:
+    """Return what prevents a move, without reading any data; empty if nothing does.
 
-
-def move_obstacle(paths: Paths, state: ClusterState) -> tuple[str, str] | None:
-    """Return the kind and the description of what prevents a move, without reading any data."""
+    A copy of a cluster can't keep any port of its original, so its nodes lose their own ports, too.
+    """
     if state.change is not None or len(state.voters()) < len(state.nodes):
-        return "change", "a change of members is not finished"
+        return "a change of members is not finished"
     if state.restoring or paths.recovery_snapshot.exists():
-        return "folder", "a restore or a recovery was interrupted, so some nodes have no data"
+        return "a restore or a recovery was interrupted, so some nodes have no data"
     for node in state.nodes:
         folder = paths.data(node.name)
         if folder.is_symlink() or os.path.ismount(folder):
-            return "volume", f"{from_here(folder)} is a link or a volume, which a move would lose"
+            return f"{from_here(folder)} is a link or a volume, which a move would lose"
         is_own = cluster_id_in(folder / IDENTITY_NAME) == state.cluster_id
         if not is_own or is_still_damaged(paths.log(node.name), folder):
-            return "folder", f"the folder of {node.name} is missing or damaged"
+            return f"the folder of {node.name} is missing or damaged"
     ports = {(name, purpose): port for name, purpose, port in state.ports()}
-    for name in state.voters():
-        if name not in _NUMBERS or ports[name, "peers"] != ports[name, "clients"] + PORT_BAND:
-            return "names", f"the node {name} has a name or a peer port of its own"
-    return None
+    for name in [] if is_copy else state.voters():
+        if name not in NODE_NUMBERS or ports[name, "peers"] != ports[name, "clients"] + PORT_BAND:
+            return f"the node {name} has a name or a peer port of its own"
+    return ""
 
 
 def move_cluster(
@@ -180,10 +165,7 @@ def _read_folders(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Sa
         problem = "the members in the log differ from the nodes in this folder"
     else:
         return found
-    raise DamagedFolder(
-        f"nothing was moved: {problem}",
-        hint=f"undo the edit of {paths.file_name}; `{PROGRAM} up` then says how to repair that",
-    )
+    raise DamagedFolder(problem)
 
 
 def _was_copied_in_use(paths: Paths) -> bool:

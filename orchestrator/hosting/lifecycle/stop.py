@@ -300,10 +300,15 @@ def kill_leftovers(run_id: str) -> int:
 
 def describe_wipe(paths: Paths, state: ClusterState | None) -> str:
     """Return the message that says what a wipe has deleted; call this before the wipe."""
+    return f"{describe_data(paths, state)}: its data and logs are deleted"
+
+
+def describe_data(paths: Paths, state: ClusterState | None) -> str:
+    """Return the name of the cluster, with all the folders that have its data."""
     folders = (paths.nodes, *node_folders(paths.nodes))
     places = [paths.state, *(folder.resolve() for folder in folders if folder.is_symlink())]
     name = f"the cluster '{state.cluster}'" if state and state.cluster else "the old cluster"
-    return f"{name} in {', '.join(map(from_here, places))}: its data and logs are deleted"
+    return f"{name} in {', '.join(map(from_here, places))}"
 
 
 def delete_data(paths: Paths, *, only_of: str = "") -> None:

@@ -12,44 +12,30 @@ from raftcache.common.text.program import PROGRAM
 
 from ...admin.observe.view import ClusterView
 from ...display import counted
-from ...errors import BadConfiguration, UsageError
-from ..config.spec import Spec
+from ...errors import UsageError
 from ..folder.data_folders import delete_all
 from ..folder.paths import Paths
 from ..folder.restart_advice import (
-    empty_cluster,
-    keeping_keys,
-    rebuild_from_snapshot,
     restart_of_nodes,
 )
-from ..folder.state import MEMORY, ClusterState, load, save
+from ..folder.state import MEMORY, ClusterState, load
 from ..guard import require_disposable
 from ..supervision.supervisor import Supervisor
 from .stop import kill_leftovers
 
 
-def reset_if_data_lost(paths: Paths, spec: Spec, notify: Callable[[str], None]) -> None:
-    """Make a new cluster if the data was in memory and no node runs; the caller holds the lock.
-
-    The nodes stay the same. The cluster gets a new id, so that nothing of the old one can join.
+def reset_folders(paths: Paths, state: ClusterState, notify: Callable[[str], None]) -> None:
+    """Delete the folders of nodes that have no data, for a new cluster; the caller holds the lock.
 
     Raises:
-        BadConfiguration: ``durability`` was changed from or to ``memory``, which would lose data.
+        BadConfiguration: a folder has the data of another cluster.
     """
-    state = load(paths)
-    if state is None or not state.bootstrapped:
-        return
-    alive = any(child.has_process for child in Supervisor(paths).children().values())
-    require_same_durability(state, spec, alive=alive)
-    if state.durability != MEMORY or alive:
-        return
     kill_leftovers(state.run_id)
     require_disposable(paths, only_of=state.cluster_id)
     delete_all(paths.nodes)
     paths.nodes.mkdir(mode=0o700, exist_ok=True)
-    state.renew()
-    save(paths, state)
-    notify("no node was running, so the data in memory is lost: this is a new, empty cluster")
+    if state.bootstrapped:
+        notify("no node was running, so the data in memory is lost: this is a new, empty cluster")
 
 
 def require_surviving_majority(state: ClusterState, names: list[str], verb: str) -> None:
@@ -63,7 +49,7 @@ def require_surviving_majority(state: ClusterState, names: list[str], verb: str)
         raise UsageError(
             f"{verb} of {counted(len(names), 'node')} at once would lose all data "
             "(durability: memory)",
-            hint=restart_of_nodes(state),
+            hint=str(restart_of_nodes(state)),
         )
 
 
@@ -95,22 +81,3 @@ def stop_loses_data(paths: Paths) -> bool:
         and state.durability == MEMORY
         and any(child.has_process for child in Supervisor(paths).children().values())
     )
-
-
-def require_same_durability(state: ClusterState, spec: Spec, *, alive: bool) -> None:
-    """Refuse a change of ``durability`` that would lose data. ``alive``: some node runs."""
-    if (state.durability == MEMORY) == (spec.durability == MEMORY):
-        return
-    if spec.durability == MEMORY:
-        raise BadConfiguration(
-            "storage.durability: memory does not use the data that the nodes have on disk",
-            hint=f"durability: {state.durability}   keeps the data\n"
-            f"or, while the cluster runs:  {keeping_keys(empty_cluster(state))}\n"
-            f"{empty_cluster(state)}   deletes the data and makes a new cluster",
-        )
-    if alive:
-        raise BadConfiguration(
-            f"storage.durability: {spec.durability} needs a new cluster, because the running nodes "
-            "have their data in memory",
-            hint=rebuild_from_snapshot(state, is_in_memory=True),
-        )

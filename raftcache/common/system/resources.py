@@ -4,6 +4,7 @@ import io
 import os
 import resource
 import sys
+from contextlib import suppress
 
 _SHARED_MEMORY = "/dev/shm"  # noqa: S108 - the file has no name
 """A folder that is writable even in a container whose root file system is read-only."""
@@ -23,6 +24,18 @@ def raise_file_limit(wanted: int) -> None:
         wanted = min(wanted, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+
+
+def hard_file_limit(pid: int = 0) -> int | None:
+    """Return how many files a process may open at most; None if there is no limit.
+
+    The default is this process. It also stands in for a process that can't be asked, as on macOS.
+    """
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if sys.platform == "linux" and pid:
+        with suppress(OSError):
+            _, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+    return None if hard == resource.RLIM_INFINITY else hard
 
 
 def limit_memory(most_bytes: int) -> None:

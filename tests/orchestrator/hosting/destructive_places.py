@@ -21,9 +21,10 @@ PLACES = [
     Place(
         "`require_disposable` precedes each deletion, and `require_stoppable` each stop.",
         {
-            "orchestrator/hosting/lifecycle/new_cluster": 8,
+            "orchestrator/hosting/lifecycle/launch": 2,
+            "orchestrator/hosting/lifecycle/new_cluster": 2,
             "orchestrator/hosting/lifecycle/snapshots": 2,
-            "orchestrator/hosting/lifecycle/start": 3,
+            "orchestrator/hosting/lifecycle/start": 1,
             "orchestrator/hosting/lifecycle/stop": 17,
             "orchestrator/hosting/lifecycle/volatile_data": 2,
         },

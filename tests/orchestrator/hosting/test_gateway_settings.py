@@ -11,7 +11,8 @@ from orchestrator.hosting.config.spec import GATEWAY, Spec
 from orchestrator.hosting.config.table import SETTINGS
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import ClusterState, new_state
-from orchestrator.hosting.lifecycle.start import _require_usable_addresses
+from orchestrator.hosting.lifecycle.planning import observation
+from orchestrator.hosting.lifecycle.planning.inputs import Observed
 from orchestrator.hosting.supervision import gateway
 from raftcache.gateway.settings import Report, Settings, SettingsError, read_settings
 from tests.support.skips import needs_linux
@@ -247,14 +248,16 @@ def test_certificates_are_compared_by_their_absolute_paths(paths: Paths) -> None
 
 
 @needs_linux  # macOS has only one loopback address
-def test_a_taken_address_of_another_interface_is_refused_before_a_restart(paths: Paths) -> None:
+def test_a_taken_address_of_another_interface_is_found(paths, monkeypatch):
+    monkeypatch.setattr(observation, "describe_users", lambda *_: [])
     state = state_of(SPEC)
     with socket.create_server(("127.0.0.2", 0)) as taken:
         state.redis = f"127.0.0.2:{taken.getsockname()[1]}"
 
-        _require_usable_addresses(paths, state, held={state.redis})
-        with pytest.raises(BadConfiguration, match=r"gateway\.redis: .* is in use"):
-            _require_usable_addresses(paths, state, held=set())
+        for running, expected in ((["gateway"], {}), ([], {"gateway.redis": state.redis})):
+            seen = Observed(state=state, running=running)
+            observation._observe_ports(paths, SPEC, seen, state)
+            assert seen.unusable_addresses == expected
 
 
 def test_a_removed_gateway_has_no_settings_to_start_with(paths: Paths) -> None:

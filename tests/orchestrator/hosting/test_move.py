@@ -14,7 +14,7 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.node_settings import write_settings
 from orchestrator.hosting.folder.offline_export import data_of_node
 from orchestrator.hosting.folder.paths import Paths
-from orchestrator.hosting.folder.state import load, new_state, save
+from orchestrator.hosting.folder.state import load, moved_state, new_state, save
 from orchestrator.hosting.lifecycle import move
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes, wipe_data
 from orchestrator.hosting.lifecycle.recover import recover_cluster
@@ -70,7 +70,7 @@ def put(paths, name, files):
 
 def run(paths, port=NEW_PORT):
     old = load(paths)
-    move.move_cluster(paths, old, move.moved_state(old, old.host, port), SPEC, print)
+    move.move_cluster(paths, old, moved_state(old, old.host, port), SPEC, print)
 
 
 def contents(paths):
@@ -134,7 +134,7 @@ def test_nodes_keep_their_names_and_numbers():
     del old.nodes[1]
     old.nodes[1].name = "extra"
 
-    new = move.moved_state(old, "127.0.0.2", NEW_PORT)
+    new = moved_state(old, "127.0.0.2", NEW_PORT)
 
     assert {node.name: node.client for node in new.nodes} == {
         name: f"tcp://127.0.0.2:{NEW_PORT + number}"
@@ -172,17 +172,18 @@ def test_a_cluster_that_never_ran_is_moved(paths):
 
 def test_obstacles(paths, tmp_path):
     state = load(paths)
-    assert move.move_obstacle(paths, state) is None
+    assert move.move_obstacle(paths, state) == ""
     state.nodes[0].peer = "tcp://127.0.0.1:25999"
-    assert move.move_obstacle(paths, state)[0] == "names"
+    assert "port of its own" in move.move_obstacle(paths, state)
+    assert move.move_obstacle(paths, state, is_copy=True) == ""
     paths.log("n3").write_text(f"{present_stamp()} ERROR {DIVERGED_DATA}: digest\n")
-    assert move.move_obstacle(paths, state) == ("folder", "the folder of n3 is missing or damaged")
+    assert move.move_obstacle(paths, state) == "the folder of n3 is missing or damaged"
     disk = paths.data("n2").rename(tmp_path / "disk")
-    assert move.move_obstacle(paths, state) == ("folder", "the folder of n2 is missing or damaged")
+    assert move.move_obstacle(paths, state) == "the folder of n2 is missing or damaged"
     paths.data("n2").symlink_to(disk)
-    assert move.move_obstacle(paths, state)[0] == "volume"
+    assert "a link or a volume" in move.move_obstacle(paths, state)
     state.change = MembershipChange(words="add")
-    assert move.move_obstacle(paths, state)[0] == "change"
+    assert "change of members" in move.move_obstacle(paths, state)
 
 
 @pytest.mark.parametrize("damage", [with_damaged_log, with_damaged_snapshots])

@@ -17,7 +17,6 @@ from orchestrator.hosting.config.spec import GATEWAY_OFFSET, PORTS_REFUSED_BY_BR
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import port_offsets, save
 from orchestrator.hosting.lifecycle import new_cluster, start
-from orchestrator.hosting.lifecycle.start import StartPlan
 from orchestrator.hosting.processes import ports
 from orchestrator.hosting.processes.ports import (
     AUTO_FIRST,
@@ -254,12 +253,12 @@ def test_up_keeps_its_ports_until_nodes_listen_there(
         save(paths, new_cluster.new_cluster_state(paths, Spec(base_port=None), 3))
     drawn: list[int] = []
 
-    def draw_in_between(_paths: Paths, plan: StartPlan, _notify: object) -> None:
+    def draw_in_between(_paths, plan, *_):
         base = plan.state.base_port
         drawn.extend([base, next_base([1, 2, 3], start=start_of(base))])
         raise InterruptedError
 
-    monkeypatch.setattr(start, "_carry_out", draw_in_between)
+    monkeypatch.setattr(start, "launch_nodes", draw_in_between)
     with pytest.raises(InterruptedError):
         start.start_cluster(paths)
 

@@ -20,7 +20,7 @@ def _empty_folder(tmp_path, monkeypatch):
 
 
 def commands(advice):
-    return advice.replace("bin/cluster ", "").partition("   ")[0]
+    return advice.command_line.replace("bin/cluster ", "")
 
 
 @pytest.mark.parametrize(
@@ -38,11 +38,10 @@ def test_data_in_memory_is_exported_unless_a_majority_keeps_it(durability, size,
 
 
 def test_data_in_memory_is_saved_before_the_stop_and_data_on_disk_after_it():
-    state = new_state(Spec(), 5, 7400)
     save, restore = "snapshot save data.snapshot", "snapshot restore data.snapshot"
 
-    in_memory = rebuild_from_snapshot(state, is_in_memory=True)
-    on_disk = rebuild_from_snapshot(state, is_in_memory=False, needs_wipe=False)
+    in_memory = rebuild_from_snapshot(5, is_in_memory=True)
+    on_disk = rebuild_from_snapshot(5, is_in_memory=False, needs_wipe=False)
 
     assert commands(in_memory) == f"{save} && down && {restore} --wipe --nodes 5 && up"
     assert commands(on_disk) == f"down && {save} --offline && {restore} --nodes 5 && up"

@@ -55,6 +55,7 @@ def member(name, *, joins):
 @pytest.fixture
 def restart(paths, monkeypatch):
     def run(nodes, seconds):
+        nodes.paths = paths
         monkeypatch.setattr(process_control, "_begin", lambda *_: nullcontext(nodes))
         monkeypatch.setattr(process_control, "await_started", lambda *_: nodes.view)
         monkeypatch.setattr(process_control, "_update_gateway", lambda *_, **__: None)

@@ -8,9 +8,6 @@ from msgspec.structs import replace
 
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.config.memory_fit import cluster_need, node_need, warn_of_memory
-from orchestrator.hosting.folder.restart_advice import empty_cluster, rebuild_from_snapshot
-from orchestrator.hosting.lifecycle.start import StartPlan
-from orchestrator.hosting.membership.size import size_warning
 from orchestrator.hosting.render import sizes
 from orchestrator.testing.pool import DURABILITIES
 from raftcache.settings import MIB
@@ -68,7 +65,7 @@ def test_up_counts_the_memory_of_every_node_that_it_starts_or_adds(described, wa
     """A learner needs as much as a voter, and so does a node that is down now."""
     count = len(described.names) + added
     in_file = replace(described.spec, nodes=count if added else 3)
-    plan = StartPlan(described.state, in_file, [], first=False, running=[], to_start=[])
+    plan = described.plan(nodes=in_file.nodes)
     needed = cluster_need(replace(in_file, nodes=0)) + count * node_need(in_file)
 
     assert plan.missing_nodes == added
@@ -79,14 +76,14 @@ def test_up_counts_the_memory_of_every_node_that_it_starts_or_adds(described, wa
 def test_the_size_of_a_cluster_includes_learners_and_nodes_that_are_down(described):
     size = len(described.names)
 
-    assert not size_warning(described.paths, described.state, size)
-    assert f"has {size};" in size_warning(described.paths, described.state, size - 1)[0]
+    assert not described.plan(nodes=size).warnings
+    assert f"has {size};" in described.plan(nodes=size - 1).warnings[0]
 
 
 def test_a_new_cluster_gets_as_many_nodes_as_there_are_voters(described):
     state = described.state
 
-    assert empty_cluster(state).endswith("--nodes 3")
-    assert "--nodes 3 " in rebuild_from_snapshot(state, is_in_memory=described.is_in_memory)
+    plan = described.plan(durability="os" if described.is_in_memory else "memory")
+    assert "--wipe --nodes 3 " in plan.refusals[0].remedies[0].command_line
     state.renew()
     assert [node.name for node in state.nodes] == ["n1", "n2", "n3"]

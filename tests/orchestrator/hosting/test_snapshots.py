@@ -29,8 +29,9 @@ from orchestrator.hosting.folder.state import load, new_state, save
 from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.lifecycle import snapshots as local_saves
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
+from orchestrator.hosting.lifecycle.planning.observation import read_request
 from orchestrator.hosting.lifecycle.snapshots import restore_snapshot, save_snapshot
-from orchestrator.hosting.lifecycle.start import plan_start
+from orchestrator.hosting.lifecycle.start import preview_start
 from orchestrator.hosting.standalone import launch
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.progress import ProgressNotes
@@ -195,12 +196,12 @@ def test_a_restore_that_was_interrupted_can_only_be_repeated(
             restore_snapshot(paths, saved)
 
     with pytest.raises(BadConfiguration, match="restoring a snapshot was interrupted"):
-        plan_start(paths)
+        preview_start(paths, read_request(paths), print)
 
     messages: list[str] = []
     assert restore_snapshot(paths, saved, notify=messages.append).contents.keys == KEYS
     assert messages == ["an earlier restore was interrupted, and is repeated"]
-    assert plan_start(paths).first is False
+    assert preview_start(paths, read_request(paths), print).first is False
 
 
 def test_a_cluster_in_memory_is_not_deleted_for_a_restore_that_it_cannot_take(paths, saved):

@@ -12,8 +12,8 @@ from orchestrator.hosting.folder.restart_advice import full_restart, restart_of_
 from orchestrator.hosting.guard import require_expendable, require_stoppable
 from orchestrator.hosting.last_copy import OnlyCopy
 from orchestrator.hosting.lifecycle import process_control
-from orchestrator.hosting.lifecycle.differences import nodes_to_restart
 from orchestrator.hosting.lifecycle.final_snapshots import take_final_snapshots
+from orchestrator.hosting.lifecycle.planning.plan import Action
 from orchestrator.hosting.lifecycle.volatile_data import (
     require_surviving_copies,
     require_surviving_majority,
@@ -86,16 +86,12 @@ def test_a_rolling_restart_needs_a_majority_of_other_ready_voters(described, mon
 
 
 def test_up_restarts_nodes_only_with_three_connected_voters_and_data_on_disk(described):
-    edit = SimpleNamespace(name="n1", needs_restart=True)
-    comparison = SimpleNamespace(differences=[edit], file_problem="")
+    def restarts():
+        return "n1" in described.plan(value_bytes=1).nodes(Action.RESTART)
 
-    def restarted():
-        return nodes_to_restart(described.paths, described.state, described.view(), comparison)
-
-    is_safe = not described.is_in_memory and described.fault != "isolated"
-    assert restarted() == ["n1"] * is_safe
+    assert restarts() == (not described.is_in_memory and described.fault != "isolated")
     described.state.node("n2").voter = False
-    assert restarted() == []
+    assert not restarts()
 
 
 def test_a_stop_asks_every_node_that_can_answer_for_a_snapshot(described):
@@ -117,8 +113,8 @@ def test_a_deleted_folder_has_the_data_only_with_the_files_of_most_voters(descri
 
 
 def test_the_advised_restart_exports_data_that_it_would_lose(described):
-    assert ("export" in full_restart(described.state)) == described.is_in_memory
-    assert "--rolling" in restart_of_nodes(described.state)
+    assert ("export" in str(full_restart(described.state))) == described.is_in_memory
+    assert "--rolling" in str(restart_of_nodes(described.state))
     described.state.node("n2").voter = False
     described.state.node("n3").voter = False
-    assert ("export" in restart_of_nodes(described.state)) == described.is_in_memory
+    assert ("export" in str(restart_of_nodes(described.state))) == described.is_in_memory

@@ -9,13 +9,11 @@ from pathlib import Path
 import pytest
 from supervisor.options import ServerOptions
 
-from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.supervision.supervisor import (
     NEVER_RESTARTED,
     Supervisor,
     configuration,
-    raise_descriptor_limit,
 )
 from orchestrator.hosting.supervision.xmlrpc import Fault, Unreachable, call
 from tests.support.paths import ROOT
@@ -67,20 +65,6 @@ def test_nodes_are_stopped_by_force_and_not_restarted_with_restart_never(paths):
     node = text.split("[program:gateway]")[0].splitlines()
     assert {"stopsignal=KILL", "autorestart=false", "startretries=0"} <= set(node)
     assert "inet_http_server" not in text  # no control over TCP
-
-
-def test_more_clients_than_this_host_has_file_descriptors_for_are_refused(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    limits = [(1024, 4096)]
-    monkeypatch.setattr("resource.getrlimit", lambda _: limits[-1])
-    monkeypatch.setattr("resource.setrlimit", lambda _, value: limits.append(value))
-
-    raise_descriptor_limit(2000)
-    assert limits[-1] == (2000, 4096)
-    with pytest.raises(BadConfiguration, match="needs 5000 file descriptors") as caught:
-        raise_descriptor_limit(5000)
-    assert caught.value.hint.startswith("clients: 3840")
 
 
 def test_querying_an_absent_supervisord_does_not_raise(tmp_path: Path) -> None:

@@ -41,10 +41,10 @@ def before_each_call(monkeypatch, name, action):
 @pytest.mark.parametrize(
     ("step", "offset", "nodes"),
     [
-        ("plan_start", 0, 1),
-        ("_carry_out", 0, 1),
-        ("_carry_out", PORT_BAND, 3),
-        ("_carry_out", 2 * PORT_BAND, 1),
+        ("observe_cluster", 0, 1),
+        ("launch_nodes", 0, 1),
+        ("launch_nodes", PORT_BAND, 3),
+        ("launch_nodes", 2 * PORT_BAND, 1),
         ("_apply_gateway", REDIS_OFFSET - 1, 1),
     ],
 )
@@ -66,7 +66,9 @@ def test_a_start_moves_to_other_ports(monkeypatch, take, step, offset, nodes):
 def test_a_start_gives_up_if_every_port_is_taken(monkeypatch, take):
     taken = []
     with TemporaryCluster(1, signals=False) as site:
-        before_each_call(monkeypatch, "plan_start", lambda: taken.append(take(first_port(site))))
+        before_each_call(
+            monkeypatch, "observe_cluster", lambda: taken.append(take(first_port(site)))
+        )
 
         with pytest.raises(PortInUse):
             site.up()

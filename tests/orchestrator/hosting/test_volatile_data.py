@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from orchestrator.admin.cluster import ASKED, MembershipChange
-from orchestrator.errors import BadConfiguration, UsageError
+from orchestrator.errors import UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import (
@@ -16,10 +16,12 @@ from orchestrator.hosting.folder.state import (
     new_state,
     save,
 )
+from orchestrator.hosting.lifecycle.planning.inputs import Observed, Request
+from orchestrator.hosting.lifecycle.planning.planner import make_plan
 from orchestrator.hosting.lifecycle.volatile_data import (
     require_surviving_copies,
     require_surviving_majority,
-    reset_if_data_lost,
+    reset_folders,
     stop_loses_data,
 )
 from orchestrator.hosting.supervision.supervisor import Supervisor
@@ -37,14 +39,18 @@ def stopped_cluster(paths: Paths, durability: str) -> ClusterState:
     return state
 
 
+def state_after_up(state):
+    return make_plan(Request(spec=Spec(durability="memory")), Observed(state=state)).state
+
+
 def test_stopped_in_memory_cluster_restarts_with_a_new_id(paths: Paths) -> None:
     """With the old id, a leftover node could join it."""
     before = stopped_cluster(paths, "memory")
     messages: list[str] = []
 
-    reset_if_data_lost(paths, Spec(durability="memory"), messages.append)
+    after = state_after_up(before)
+    reset_folders(paths, before, messages.append)
 
-    after = load(paths)
     assert after.cluster_id != before.cluster_id
     assert not after.bootstrapped
     assert [(node.name, node.incarnation) for node in after.nodes] == [
@@ -59,18 +65,6 @@ def test_stopped_in_memory_cluster_restarts_with_a_new_id(paths: Paths) -> None:
     assert messages == [
         "no node was running, so the data in memory is lost: this is a new, empty cluster"
     ]
-
-
-@pytest.mark.parametrize("durability", ["fsync", "os"])
-def test_data_on_disk_is_never_reset(paths: Paths, durability: str) -> None:
-    before = stopped_cluster(paths, durability)
-
-    reset_if_data_lost(paths, Spec(durability="fsync"), pytest.fail)
-    with pytest.raises(BadConfiguration, match="does not use the data that the nodes have on disk"):
-        reset_if_data_lost(paths, Spec(durability="memory"), pytest.fail)
-
-    assert load(paths) == before
-    assert paths.data("n1").is_dir()
 
 
 def test_a_restart_of_too_many_at_once_is_refused(paths: Paths) -> None:
@@ -88,11 +82,9 @@ def test_a_node_that_was_still_learning_is_not_part_of_the_new_cluster(paths: Pa
     before = stopped_cluster(paths, "memory")
     before.nodes[-1].voter = False
     before.change = MembershipChange(words="add", added=["n4"], step=ASKED)
-    save(paths, before)
 
-    reset_if_data_lost(paths, Spec(durability="memory"), lambda _: None)
+    after = state_after_up(before)
 
-    after = load(paths)
     assert [node.name for node in after.nodes] == ["n1", "n2", "n3"]
     assert after.change is None
 
@@ -104,11 +96,6 @@ def test_data_in_memory_is_kept_while_one_node_runs(paths, monkeypatch):
     children = {"n1": Mock(has_process=True), "n2": Mock(has_process=False)}
     monkeypatch.setattr(Supervisor, "children", lambda _: children)
 
-    reset_if_data_lost(paths, Spec(durability="memory"), pytest.fail)
-    with pytest.raises(BadConfiguration, match="needs a new cluster") as caught:
-        reset_if_data_lost(paths, Spec(durability="fsync"), pytest.fail)
-
-    assert caught.value.hint.startswith("bin/cluster snapshot save")
     assert (load(paths), stop_loses_data(paths)) == (before, True)
     before.durability = "fsync"
     save(paths, before)

@@ -117,8 +117,8 @@ def running(tmp_path_factory):
     [
         (BASE + "limits: {valeu: 1KiB}", "unknown setting"),
         (BASE + "limits: [", "cluster.yaml:"),
-        (BASE + "cluster: other", "is called 'demo'"),
-        (BASE + "host: 127.0.0.2", "can't be changed"),
+        (BASE + "cluster: other", "other can't replace demo"),
+        (BASE + "host: 127.0.0.2", "down && bin/cluster up"),
         (BASE + "restart: never", "while the cluster runs"),
         ("base_port: auto\nstorage: {durability: memory}", "durability: memory"),
     ],

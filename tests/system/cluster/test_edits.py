@@ -8,14 +8,18 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
+from orchestrator import Cluster, UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import settings_as_text
+from orchestrator.hosting.folder import node_settings
 from orchestrator.hosting.lifecycle import process_control
+from orchestrator.hosting.lifecycle.planning import stuck_nodes
 from orchestrator.hosting.membership.effects import MembershipEffects
 from orchestrator.hosting.supervision import gateway
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache import Client
 from raftcache.settings import shared_values
+from tests.support.advice import follow_advice
 from tests.support.waiting import BOUND_S
 
 pytestmark = pytest.mark.processes
@@ -37,6 +41,16 @@ def edit(shell, **settings):
 
 def size_after_up(shell, *options):
     return len(shell.document("up", *options)["nodes"])
+
+
+def cluster_of(shell):
+    return Cluster.at(shell.folder / "cluster.yaml")
+
+
+def stored_limits(shell):
+    """Return ``limits.value`` in MiB, as the nodes would read it after a crash."""
+    files = (shell.folder / ".cluster/run").glob("n?.json")
+    return {json.loads(file.read_text())["limits"]["value_bytes"] >> 20 for file in files}
 
 
 @contextmanager
@@ -123,17 +137,109 @@ def test_up_only_warns_if_the_folder_does_not_tell_whether_nodes_was_edited(shel
         ({"nodes": 2}, {}, "restart --rolling"),
         ({"storage": {"durability": "memory"}}, {}, "restart --rolling"),
         ({}, {"restart": "never"}, "down && bin/cluster up"),
+        ({"chaos": {"enabled": True}}, {}, "heal && bin/cluster restart --rolling"),
     ],
 )
 def test_up_names_the_command_instead_of_an_unsafe_restart(shell, settings, more_edits, advice):
     edit(shell, **settings)
     shell.document("up")
     pids = shell.pids()
+    if "chaos" in settings:
+        shell.document("link", *cluster_of(shell).followers, "--drop", "100%")
     edit(shell, **settings, **more_edits, **LIMIT)
 
     code, _, err = shell("up")
 
     assert (code, advice in err, shell.pids()) == (0, True, pids), err
+    assert stored_limits(shell) == {1}
+    follow_advice(shell, err)
+    assert (shell.status("ok")["differences"], stored_limits(shell)) == ([], {2})
+
+
+def test_python_is_warned_of_a_left_out_edit_which_a_restart_then_applies(shell):
+    cluster = cluster_of(shell)
+    cluster.up(nodes=1)
+    edit(shell, **LIMIT)
+
+    with pytest.warns(UserWarning, match=r"(?s)limits.value: not applied.*--file .*--rolling"):
+        cluster.up()
+
+    cluster.restart()
+    assert cluster.up().left_out == []
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        *({"nodes": nodes} for nodes in ("5", -1, 0, 26, 3.0, True)),
+        *({"seconds": seconds} for seconds in ("5", -1, None, float("nan"))),
+        {"wipe": "no"},
+    ],
+)
+def test_python_checks_its_arguments_first(shell, arguments):
+    with pytest.raises(UsageError, match=next(iter(arguments))):
+        cluster_of(shell).up(**{"wipe": True} | arguments)
+
+    assert not (shell.folder / ".cluster").exists()
+
+
+def test_a_dry_run_names_what_would_be_lost_and_changes_nothing(shell):
+    def files():
+        found = (shell.folder / ".cluster").rglob("*")
+        return {file: file.stat().st_mtime_ns for file in found}
+
+    shell.document("up", "--nodes", "1")
+    assert "would delete the cluster 'demo'" in shell("up", "--wipe", "--dry-run")[1]
+    shell.document("down")
+    edit(shell, base_port=shell.reserve_ports(), cache={"max_bytes": "1MiB"})
+    before = files()
+
+    plan = shell.document("up", "--dry-run")
+
+    assert [step["action"] for step in plan["steps"]] == ["move", "start", "evict"]
+    assert [change["setting"] for change in plan["changes"]] == ["base_port", "cache.max_bytes"]
+    assert len(shell.document("up", "--dry-run", "--wipe", "--nodes", "5")["nodes"]) == 5
+    assert files() == before
+
+
+def test_a_node_that_refuses_an_edit_gets_its_settings_back(shell, monkeypatch):
+    shell.document("up")
+    edit(shell, **LIMIT)
+    to_sections = node_settings.to_sections
+
+    def spoil_the_edit(settings):
+        return to_sections(settings) | ({"unknown": 1} if settings.value_bytes >> 21 else {})
+
+    monkeypatch.setattr(node_settings, "to_sections", spoil_the_edit)
+    for command in (["up"], ["restart", "--rolling"]):
+        code, _, err = shell(*command)
+
+        assert (code, "started again with the previous settings" in err) == (78, True), err
+        assert (len(shell.status("ok")["differences"]), stored_limits(shell)) == (3, {1})
+
+
+def test_an_edit_cures_a_cluster_in_which_no_leader_lasts(shell, monkeypatch):
+    monkeypatch.setattr(stuck_nodes, "STUCK_SECONDS", 1.0)
+    edit(shell, chaos={"enabled": True})
+    shell.document("up")
+    shell.document("link", "all", "all", "--delay", "200ms", "--no-wait")
+    shell.document("kill", "all", "--no-wait")
+    process_control.start(cluster_of(shell).paths, wait=False)
+    edit(shell, chaos={"enabled": True}, raft={"election_timeout": "1s-2s"})
+
+    result = shell.document("up")
+
+    assert (len(result["restarted"]), result["outdated"]) == (3, [])
+
+
+def test_two_commands_at_once_restart_each_node_once(shell):
+    shell.document("up")
+    edit(shell, **LIMIT)
+
+    with shell.running("up", "--json") as first, shell.running("up", "--json") as second:
+        results = [json.loads(process.communicate()[0]) for process in (first, second)]
+
+    assert sorted(name for result in results for name in result["restarted"]) == ["n1", "n2", "n3"]
 
 
 def test_status_names_every_edit_that_needs_a_full_restart(shell):

@@ -18,7 +18,8 @@ from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.config.spec import GATEWAY_OFFSET
 from orchestrator.hosting.folder.state import port_offsets, save
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
-from orchestrator.hosting.lifecycle.start import plan_start
+from orchestrator.hosting.lifecycle.planning.observation import read_request
+from orchestrator.hosting.lifecycle.start import preview_start
 from orchestrator.hosting.processes.ports import reserve_ports
 from orchestrator.hosting.processes.process import wait_gone
 from orchestrator.hosting.supervision.gateway import GatewayView, read_status
@@ -233,7 +234,7 @@ def test_the_gateway_ends_with_a_killed_supervisord_and_up_starts_it_again(runni
 def test_the_gateway_is_started_although_a_node_fails_to_start(shell):
     paths = Cluster.at(shell.folder / "cluster.yaml").paths
     paths.make()
-    plan = plan_start(paths, nodes=3)
+    plan = preview_start(paths, read_request(paths, nodes=3), print)
     bootstrap_nodes(paths, plan.state, plan.spec)
     plan.state.bootstrapped = True
     save(paths, plan.state)

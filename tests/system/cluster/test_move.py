@@ -3,8 +3,6 @@
 import pytest
 
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.config.cluster_file import read_spec
-from orchestrator.hosting.lifecycle.move import end_move, move_cluster, moved_state
 from tests.support.shell import SMALL_LOG, cluster_in
 
 pytestmark = pytest.mark.processes
@@ -34,11 +32,7 @@ def test_a_killed_cluster_is_moved_with_all_that_it_has(tmp_path):
         paths.file.write_text(YAML.replace("base_port: auto", f"base_port: {port}"))
 
         old = cluster.state
-        new = moved_state(old, old.host, port)
-        new.base_port_auto = False
-        move_cluster(paths, old, new, read_spec(paths.file).spec, print)
         shell.document("up")
-        end_move(paths)
 
         assert cluster.state.base_port == port != old.base_port
         with cluster.client(timeout=60) as cache:

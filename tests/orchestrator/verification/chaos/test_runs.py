@@ -166,15 +166,15 @@ def test_an_interrupted_run_leaves_no_process_even_if_one_is_paused(shell: Shell
 @pytest.fixture
 def taken_ports(monkeypatch: pytest.MonkeyPatch):
     """Another program takes the port of n1 after the first start has found it free."""
-    ports, carry_out = [], start._carry_out
+    ports, launch_nodes = [], start.launch_nodes
 
     def take_port(paths, plan, *arguments, **options):
         if not ports:
             ports.append(int(plan.state.nodes[0].client.rpartition(":")[2]))
             stack.enter_context(socket.create_server(("127.0.0.1", ports[0])))
-        return carry_out(paths, plan, *arguments, **options)
+        return launch_nodes(paths, plan, *arguments, **options)
 
-    monkeypatch.setattr(start, "_carry_out", take_port)
+    monkeypatch.setattr(start, "launch_nodes", take_port)
     with ExitStack() as stack:
         yield ports
 

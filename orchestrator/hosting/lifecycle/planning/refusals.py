@@ -1,0 +1,226 @@
+"""The reasons for which `up` changes nothing, each with its remedies."""
+
+from collections.abc import Iterator
+
+from raftcache.settings import DEFAULTS, shared_values
+
+from ....display import counted, from_here
+from ....errors import PortInUse
+from ....units import format_size, write_size
+from ...config.spec import GATEWAY
+from ...config.table import settings_as_text
+from ...folder.restart_advice import (
+    Remedy,
+    empty_cluster,
+    full_restart,
+    into_memory,
+    rebuild_from_snapshot,
+    restore_command,
+)
+from ...folder.state import MEMORY, ClusterState
+from ...supervision.supervisor import DESCRIPTORS_BESIDE_CLIENTS
+from ..differences import Change, changes_between
+from .inputs import Observed, Request
+from .plan import Refusal
+from .target import has_moved, identity_edits, target_of
+
+
+def find_refusals(request: Request, seen: Observed, state: ClusterState) -> list[Refusal]:
+    """Return why the observed cluster can't become ``state``.
+
+    The user follows the remedies for the first refusal. So the remedies that stop the cluster come
+    after all problems that would keep it from starting again.
+    """
+    found = [
+        *seen.failed_checks,
+        *_interrupted_command(seen),
+        *_other_size(request, seen, state),
+        *_unusable_ports(request, seen),
+        *_missing_space(request, seen),
+        *_too_few_descriptors(request, seen, state),
+    ]
+    if seen.state is not None and seen.state.bootstrapped:
+        found += _other_durability(request, seen.state, is_running=bool(seen.running_nodes))
+        found += _unusual_cluster(request, seen, seen.state, state)
+        found += _unknown_settings(request, seen)
+    # With the old value of `restart`, the cluster can still get all its nodes back.
+    waiting = refusal_while_running(request, seen, state)
+    return found + [refusal for refusal in waiting if refusal.settings != ["restart"]]
+
+
+def refusal_while_running(
+    request: Request, seen: Observed, state: ClusterState
+) -> Iterator[Refusal]:
+    """Yield one refusal for all edits that need a stopped cluster, if this cluster runs."""
+    edits = identity_edits(seen.state, state) | run_edits(request, seen)
+    if edits and seen.is_running:
+        remedies = [full_restart(seen.state), _undo(request, edits)]
+        yield Refusal(_describe(edits, " while the cluster runs"), remedies, list(edits))
+
+
+def refusals_of_recovery(request: Request, old: ClusterState) -> list[Refusal]:
+    """Return the edits that `recover` refuses, because it rebuilds the cluster as it was."""
+    state, _ = target_of(request, Observed(state=old))
+    edits = identity_edits(old, state)
+    if request.spec.durability == MEMORY != old.durability:
+        edits["storage.durability"] = Change(old.durability, MEMORY)
+    remedy = _undo(request, edits)._replace(commands=("recover",), effect="")
+    return [Refusal(_describe(edits, " in a recovery"), [remedy], list(edits))] if edits else []
+
+
+def run_edits(request: Request, seen: Observed) -> dict[str, Change]:
+    """Return the edits of the settings that supervisord and all nodes must get at once."""
+    spec = request.spec
+    before = {
+        "authentication": str((seen.state or spec).authentication).lower(),
+        "restart": seen.restart_policy or spec.restart,
+    }
+    after = {"authentication": str(spec.authentication).lower(), "restart": spec.restart}
+    return changes_between(before, after)
+
+
+def _undo(request: Request, edits: dict[str, Change]) -> Remedy:
+    """Return the remedy that puts the previous values back."""
+    lines = tuple((name, edit.running) for name, edit in edits.items())
+    return Remedy(effect="to undo the edit", edits=lines, file=request.file_name)
+
+
+def _describe(edits: dict[str, Change], condition: str) -> str:
+    lines = [f"{name}: {edit.wanted} can't replace {edit.running}" for name, edit in edits.items()]
+    return "\n".join(line + condition for line in lines)
+
+
+def _other_durability(
+    request: Request, old: ClusterState, *, is_running: bool
+) -> Iterator[Refusal]:
+    """Yield a refusal if a change from or to ``memory`` would lose the data."""
+    wanted, size = request.spec.durability, _new_size(request, old)
+    edits = {"storage.durability": Change(old.durability, wanted)}
+    if wanted == MEMORY != old.durability:
+        yield Refusal(
+            "storage.durability: memory does not use the data that the nodes have on disk",
+            [into_memory(size, is_running=is_running), _undo(request, edits), empty_cluster(size)],
+            list(edits),
+        )
+    elif old.durability == MEMORY != wanted and is_running:
+        yield Refusal(
+            f"storage.durability: {wanted} needs a new cluster, because the running nodes have "
+            "their data in memory",
+            [rebuild_from_snapshot(size, is_in_memory=True), _undo(request, edits)],
+            list(edits),
+        )
+
+
+def _new_size(request: Request, old: ClusterState) -> int:
+    """Return the size of a cluster that replaces this one, so that no edit of it is lost."""
+    wanted = request.spec.nodes
+    return len(old.voters()) if wanted == old.nodes_in_file and old.is_size_intended else wanted
+
+
+def _write(request: Request, setting: str, value: object, effect: str = "") -> Remedy:
+    return Remedy(effect=effect, edits=((setting, str(value)),), file=request.file_name)
+
+
+def _interrupted_command(seen: Observed) -> Iterator[Refusal]:
+    if seen.is_recovering:
+        yield Refusal(
+            "a recovery was interrupted, so some nodes have no data",
+            [Remedy(("recover",), "completes it; or put the lost folders back, and repeat `up`")],
+        )
+    elif (old := seen.state) and old.restoring:
+        size, keep_ttl = len(old.nodes), old.restoring_keeps_ttl
+        restore = restore_command(from_here(old.restoring), size, keep_ttl=keep_ttl)
+        yield Refusal(
+            "restoring a snapshot was interrupted, so some nodes have no data",
+            [restore._replace(effect="restores it again"), empty_cluster(size)],
+        )
+
+
+def _other_size(request: Request, seen: Observed, state: ClusterState) -> Iterator[Refusal]:
+    nodes, size = request.nodes, len(state.nodes)
+    if seen.state is not None and nodes is not None and nodes != size:
+        yield Refusal(
+            f"the cluster here has {counted(size, 'node')}, not {nodes}; --nodes can't change that",
+            [Remedy(("up", f"scale {nodes}"), "changes it"), empty_cluster(nodes)],
+        )
+
+
+def _unusable_ports(request: Request, seen: Observed) -> Iterator[Refusal]:
+    for setting, reason in seen.used_ports.items():
+        if setting != "base_port":
+            other_port = _write(request, setting, "auto", "to follow base_port")
+        else:
+            other_port = _write(request, setting, seen.suggested_base_port, "to use free ports")
+            if seen.is_running:
+                restart = full_restart(seen.state)
+                other_port = other_port._replace(commands=restart.commands, effect=restart.effect)
+        remedies = [Remedy(effect="end that program, or:"), other_port]
+        yield Refusal(reason, remedies, [setting], PortInUse)
+    for setting, address in seen.unusable_addresses.items():
+        yield Refusal(
+            f"{setting}: {address} is in use, or is not an address of this host",
+            [Remedy(effect=f"choose another address in {request.file_name}")],
+            [setting],
+        )
+
+
+def _missing_space(request: Request, seen: Observed) -> Iterator[Refusal]:
+    if seen.missing_bytes:
+        old = min(settings.segment_bytes for settings in seen.node_settings.values())
+        edit = Change(write_size(old), write_size(request.spec.segment_bytes))
+        yield Refusal(
+            f"storage.segment: {edit.wanted} needs {format_size(seen.missing_bytes)} more free "
+            "space on the disk of the nodes",
+            [_undo(request, {"storage.segment": edit}), Remedy(effect="or free that space")],
+            ["storage.segment"],
+        )
+
+
+def _too_few_descriptors(
+    request: Request, seen: Observed, state: ClusterState
+) -> Iterator[Refusal]:
+    """Check the limit of supervisord, which the nodes inherit, and which it has from `up`."""
+    needed = request.spec.clients + DESCRIPTORS_BESIDE_CLIENTS
+    keeps_supervisor = seen.is_running and not any(refusal_while_running(request, seen, state))
+    limit = seen.supervisor_file_limit if keeps_supervisor else seen.file_limit
+    if limit is None or limit >= needed:
+        return
+    fewer = _write(request, "limits.clients", max(1, limit - DESCRIPTORS_BESIDE_CLIENTS))
+    if seen.file_limit is None or seen.file_limit >= needed:
+        remedies = [full_restart(seen.state), fewer]
+    else:
+        then = "; the cluster then needs a restart" if seen.is_running else ""
+        remedies = [fewer, Remedy(effect=f"or raise the limit (ulimit -Hn {needed}){then}")]
+    source = "the running cluster was started with" if keeps_supervisor else "this host allows"
+    reason = f"limits.clients: needs {needed} file descriptors per node, and {source} {limit}"
+    yield Refusal(reason, remedies, ["limits.clients"])
+
+
+def _unusual_cluster(
+    request: Request, seen: Observed, old: ClusterState, state: ClusterState
+) -> Iterator[Refusal]:
+    edits = identity_edits(old, state)
+    # A copy of a folder must leave the ports of its original, whichever release has made it.
+    is_copy = seen.other_cluster and list(edits) == ["base_port"]
+    if old.durability == MEMORY or not edits:
+        return  # The edit waits for the next stop, after which there is no data to protect.
+    if not (seen.records_file or is_copy):
+        why = f"the cluster here does not record {request.file_name} as its own file"
+    else:
+        why = seen.move_obstacle if has_moved(old, state) else ""
+    if why:
+        rebuild = rebuild_from_snapshot(_new_size(request, old), is_in_memory=False)
+        remedies = [rebuild, _undo(request, edits)]
+        yield Refusal(_describe(edits, f", because {why}"), remedies, list(edits))
+
+
+def _unknown_settings(request: Request, seen: Observed) -> Iterator[Refusal]:
+    """Refuse a setting that the nodes would not know after a restart, because they refuse it."""
+    if not seen.starts_other_build:
+        return
+    defaults, wanted = (settings_as_text(shared_values(spec)) for spec in (DEFAULTS, request.spec))
+    known = [settings for name, settings in seen.settings.items() if settings and name != GATEWAY]
+    edited = changes_between(defaults, wanted)
+    if unknown := [name for name in edited if any(name not in settings for settings in known)]:
+        reason = f"{', '.join(unknown)}: unknown to the older installation that starts the nodes"
+        yield Refusal(reason, [full_restart(seen.state)], unknown)
