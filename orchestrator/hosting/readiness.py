@@ -196,7 +196,7 @@ def _explain(
         lines += [*health.problems, f"{view.leader} leads, and the running nodes keep running"]
     else:
         lines.append(health.summary)
-        lines.append("the nodes that were started keep running")
+        lines += ["the nodes that were started keep running"] if view.running else []
     refused = any(failure.exit_code == EXIT_CONFIGURATION for failure in failed.values())
     kind = RefusedToStart if refused else Unfinished
     hints = [f"{PROGRAM} logs {','.join(not_ready)} -n 100   shows more"] if not_ready else []

@@ -47,9 +47,14 @@ def write_settings(
         replace_if_changed(paths.run / SLOW_MOTION_FILE, format_json({"slow": state.slow}))
     else:
         (paths.run / SLOW_MOTION_FILE).unlink(missing_ok=True)
-    live = {field: getattr(spec, field) for field in LIVE_SETTINGS.values()}
-    kept = {name: msgspec.structs.replace(old, **live) for name, old in (running or {}).items()}
+    kept = {name: with_cache_of(spec, old) for name, old in (running or {}).items()}
     return _write_all(paths, state, kept, spec)
+
+
+def with_cache_of(spec: Spec, old: SharedSettings) -> SharedSettings:
+    """Return the ``old`` settings with the edits that need no restart."""
+    live = {field: getattr(spec, field) for field in LIVE_SETTINGS.values()}
+    return msgspec.structs.replace(old, **live)
 
 
 def extend_settings(paths: Paths, state: ClusterState, new: SharedSettings | None = None) -> None:

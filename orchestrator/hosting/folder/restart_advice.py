@@ -35,7 +35,7 @@ class Remedy(NamedTuple):
             return f"{self.command_line}   {self.effect}".strip()
         if self.commands:
             return "\n".join([*lines, f"then:  {self._replace(edits=())}"])
-        return "\n".join(lines) + f" {self.effect}".rstrip()
+        return "\nand  ".join(lines) + f" {self.effect}".rstrip()
 
 
 def restart_of_nodes(state: ClusterState) -> Remedy:

@@ -12,6 +12,7 @@ from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.lifecycle.planning.inputs import Observed, Request
 from orchestrator.hosting.lifecycle.planning.planner import make_plan
 from orchestrator.hosting.supervision.gateway import set_addresses
+from raftcache.alarms import DISK_FULL
 from raftcache.settings import MIB
 from tests.support.observed import observed
 
@@ -44,7 +45,9 @@ def cluster(nodes="", settings=(), state=(), size=3, **observations):
     processes = {
         name: ProcessView(word, None if word == "down" else 1) for name, word in states.items()
     }
-    replies = {name: reply(name, states) for name in states if states[name] in {"ready", "behind"}}
+    replies = {
+        name: reply(name, states) for name in states if states[name] in {"ready", "behind", "full"}
+    }
     view = view_of(stored, replies, processes, supervisor_running=True) if nodes else None
     return spec, replace(observed(stored, spec, view), **observations)
 
@@ -56,6 +59,7 @@ def reply(name, states):
         "term": 1,
         "leader": leader,
         "caught_up": states[name] == "ready",
+        "alarms": [DISK_FULL] * (states[name] == "full"),
         "build": BUILD,
         "sizes": {"bytes": 10 * MIB},
     }
@@ -155,6 +159,7 @@ def adding(step):
         (cluster("ready"), VALUE | {"nodes": 3}, "add n2 n3, restart n1", "nodes limits.value"),
         (cluster("ready down paused"), VALUE, "start n2, resume n3, restart n1 n3", "limits.value"),
         (leaderless(3), {}, "", ""),
+        (cluster("full"), {"segment_bytes": MIB}, "restart_stuck n1", "storage.segment"),
         (leaderless(3), VALUE, "restart_stuck n1 n2 n3", "limits.value"),
         (leaderless(1), VALUE, "restart_stuck n1", "limits.value"),
         (cluster("ready ready behind"), VALUE, ROLL, "limits.value"),
@@ -185,6 +190,7 @@ def test_a_safe_edit_is_applied(described, edit, steps, changes):
         (leaderless(3, builds={"n1": "0.8.0+1"}), VALUE, "limits.value", "restart --rolling"),
         (healthy(builds={"n1": "0.8.0+1"}, starts_other_build=True), VALUE, "limits.value", FULL),
         (healthy(), VALUE | {"restart": "never"}, "restart limits.value", FULL),
+        (cluster("full"), VALUE, "limits.value", "restart --rolling"),
         (healthy(), {"nodes": 1}, "nodes", "scale 1"),
         (healthy(), {"--slow": 2}, "--slow", f"{FULL} --slow 2"),
     ],

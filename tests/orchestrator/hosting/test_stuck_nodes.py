@@ -42,6 +42,8 @@ def leader(applied=1000, **fields):
         (lambda _: [leader(last_index=1001), ready(), ready()], 10, NAMES, False),
         (lambda now: [behind(now, commit=1000), behind(7), behind(7)], 60, [], False),
         (lambda _: [behind(7), "crashed", "crashed"], 10, ["n2", "n3"], False),
+        (lambda now: [behind(7), behind(7), "silent" if now < 20 else behind(7)], 22, [], False),
+        (lambda now: [behind(7)] * 3 if now < 9 else [leader(7), ready(7), ready(7)], 9, [], False),
     ],
 )
 def test_only_nodes_without_progress_are_stuck(paths, nodes_at, seconds, stuck, is_serving):

@@ -211,7 +211,9 @@ def test_a_node_that_refuses_an_edit_gets_its_settings_back(shell, monkeypatch):
         return to_sections(settings) | ({"unknown": 1} if settings.value_bytes >> 21 else {})
 
     monkeypatch.setattr(node_settings, "to_sections", spoil_the_edit)
-    for command in (["up"], ["restart", "--rolling"]):
+    for command, is_down in ((["up"], False), (["restart", "--rolling"], False), (["up"], True)):
+        if is_down:
+            shell.document("kill", "n1")
         code, _, err = shell(*command)
 
         assert (code, "started again with the previous settings" in err) == (78, True), err

@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from orchestrator.hosting.membership.effects import MembershipEffects
+from raftcache.storage.files import OsFiles
 from tests.support.advice import follow_advice
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.skips import needs_linux
@@ -86,6 +87,18 @@ def test_more_clients_than_the_running_cluster_has_descriptors_for(shell):
     assert shell("restart", "--rolling")[0] == 78
 
     follow_advice(shell, refusal(shell))
+
+    assert_in_force(shell)
+
+
+def test_segments_that_do_not_fit(shell, monkeypatch):
+    edit(shell, storage={"segment": "8MiB"})
+    with monkeypatch.context() as patch:
+        patch.setattr(OsFiles, "free_bytes", lambda *_: 1_000_000)
+        for options in ([], ["--wipe"]):
+            assert "free that space" in refusal(shell, *options)
+
+    follow_advice(shell, shell("up")[2])
 
     assert_in_force(shell)
 

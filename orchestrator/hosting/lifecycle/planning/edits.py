@@ -5,6 +5,7 @@
 
 from collections.abc import Iterable, Iterator
 
+from raftcache.alarms import Alarm
 from raftcache.common.text.names import join_names
 from raftcache.common.upgrades import is_too_old
 from raftcache.settings import LIVE_SETTINGS, shared_values
@@ -54,10 +55,15 @@ class Edits:
         self._obstacle = self._restart_obstacle()
         allowed = [] if self._obstacle else outdated
         self.may_cure = bool(allowed)
-        self.stuck_restarts = [name for name in allowed if self._is_stuck_and_expendable(name)]
-        """The nodes to restart at once, because the edit may cure them."""
         voters = {*state.voters(), *(state.change.added if state.change else ())}
         is_small = len(voters) + self.missing_nodes < FAULT_TOLERANT_NODES_MIN
+        # A small cluster accepts no writes if one of its nodes does not.
+        self.stuck_restarts = [
+            name
+            for name in allowed
+            if self._is_stuck_and_expendable(name) or (is_small and self._frees_full_disk(name))
+        ]
+        """The nodes to restart at once, because the edit may cure them."""
         others = [name for name in allowed if name not in self.stuck_restarts]
         self.rolling_restarts = [] if is_small else others
         """The nodes to restart one at a time, once the cluster is ready."""
@@ -156,6 +162,12 @@ class Edits:
         if seen.view is None or name not in seen.stuck:
             return False
         return not seen.is_serving or seen.view.diagnose().serves_without(name)
+
+    def _frees_full_disk(self, name: str) -> bool:
+        """Return whether a node refuses writes for lack of space, and gets smaller segments."""
+        view, old = self._seen.view, self._seen.node_settings.get(name, self._spec)
+        is_full = view is not None and view.node(name).observation.has_alarm(Alarm.NO_SPACE)
+        return is_full and self._spec.segment_bytes < old.segment_bytes
 
     def _remedy(self) -> Remedy:
         """Return the least disruptive commands that bring all processes up to date."""

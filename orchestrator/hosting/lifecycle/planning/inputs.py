@@ -86,7 +86,7 @@ class Observed(msgspec.Struct, kw_only=True):
     """How many files this command may open, and so may a supervisord that it starts."""
     supervisor_file_limit: int | None = None
     missing_bytes: int = 0
-    """The disk space that is missing for larger segments of the log."""
+    """The disk space that is missing for new or larger segments of the log."""
     failed_checks: list[Refusal] = []
     """The results of checks that other commands share, such as that of the certificate."""
     warnings: list[str] = []

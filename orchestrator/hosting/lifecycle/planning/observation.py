@@ -1,8 +1,7 @@
 """Observes all that `up` must know before its first step, and changes nothing."""
 
-from collections import Counter
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
 import msgspec
 
@@ -17,10 +16,10 @@ from ...access import describe_users, observe_once, supervisor_unreachable
 from ...config.cluster_file import read_spec
 from ...config.spec import GATEWAY, Spec
 from ...folder.authentication import require_usable_names
-from ...folder.data_folders import has_files
+from ...folder.data_folders import files_below, has_files, node_folders
 from ...folder.own_file import require_own_file
 from ...folder.paths import Paths
-from ...folder.state import NODE_NUMBERS, ClusterState, load, load_if_intact, new_record
+from ...folder.state import MEMORY, NODE_NUMBERS, ClusterState, load, load_if_intact, new_record
 from ...guard import require_disposable, require_visible
 from ...membership.plan import next_names
 from ...processes.ports import is_free, is_used_by_others, other_cluster_at
@@ -73,7 +72,8 @@ def observe_cluster(
     if seen.state is not None and has_moved(seen.state, state):
         seen.move_obstacle = move_obstacle(paths, seen.state, is_copy=bool(seen.other_cluster))
         compare_gateway(paths, request, seen)
-    seen.missing_bytes = _missing_bytes(paths, spec, seen)
+    if spec.durability != MEMORY:
+        seen.missing_bytes = _missing_bytes(paths, spec, seen, state)
     seen.warnings = password_warnings(state) + ([NO_LUA] if state.redis and not has_lua() else [])
     with _noting_failure(seen):
         check_certificate(paths, spec)
@@ -196,13 +196,23 @@ def _observe_ports(paths: Paths, spec: Spec, seen: Observed, state: ClusterState
             seen.unusable_addresses[setting] = address
 
 
-def _missing_bytes(paths: Paths, spec: Spec, seen: Observed) -> int:
-    """Return the space that larger segments lack on the fullest disk. Nodes allocate them whole."""
-    missing: Counter[int] = Counter()
-    for name, settings in seen.node_settings.items():
-        folder, growth = paths.data(name), spec.segment_bytes - settings.segment_bytes
-        if growth > 0 and any(folder.glob("wal-*.seg")):
-            device = folder.stat().st_dev
-            missing.setdefault(device, -OS_FILES.free_bytes(str(folder)))
-            missing[device] += SEGMENTS_PER_NODE * growth
+def _missing_bytes(paths: Paths, spec: Spec, seen: Observed, state: ClusterState) -> int:
+    """Return the space that the fullest disk lacks for segments, which nodes allocate whole."""
+    needs = {}
+    for name in [*state.voters(), *next_names(state, state.missing_nodes(spec.nodes))]:
+        if not state.bootstrapped or name not in state.voters():
+            needs[paths.data(name)] = spec.segment_bytes
+        else:
+            old = seen.node_settings.get(name, spec).segment_bytes
+            reused = 0 if has_moved(seen.state, state) else min(old, spec.segment_bytes)
+            needs[paths.data(name)] = SEGMENTS_PER_NODE * (spec.segment_bytes - reused)
+    for folder in [] if state.bootstrapped else node_folders(paths.nodes):
+        for file in files_below(folder):  # A wipe frees it, or an interrupted start has made it.
+            with suppress(FileNotFoundError):
+                needs[folder] = needs.get(folder, 0) - file.stat().st_size
+    missing: dict[int, int] = {}
+    for folder in filter(needs.get, needs):
+        existing = next(path for path in (folder, *folder.parents) if path.exists())
+        device, free = existing.stat().st_dev, OS_FILES.free_bytes(str(existing))
+        missing[device] = missing.get(device, -free) + needs[folder]
     return max([0, *missing.values()])

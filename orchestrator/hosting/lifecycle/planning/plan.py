@@ -65,7 +65,7 @@ class Refusal(msgspec.Struct, frozen=True):
     @property
     def hint(self) -> str:
         """The remedies as text."""
-        return "\n".join(map(str, self.remedies))
+        return "\nor:  ".join(map(str, self.remedies))
 
     @property
     def warning(self) -> str:

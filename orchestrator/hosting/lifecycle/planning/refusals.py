@@ -154,7 +154,7 @@ def _unusable_ports(request: Request, seen: Observed) -> Iterator[Refusal]:
             if seen.is_running:
                 restart = full_restart(seen.state)
                 other_port = other_port._replace(commands=restart.commands, effect=restart.effect)
-        remedies = [Remedy(effect="end that program, or:"), other_port]
+        remedies = [Remedy(effect="end that program"), other_port]
         yield Refusal(reason, remedies, [setting], PortInUse)
     for setting, address in seen.unusable_addresses.items():
         yield Refusal(
@@ -165,15 +165,19 @@ def _unusable_ports(request: Request, seen: Observed) -> Iterator[Refusal]:
 
 
 def _missing_space(request: Request, seen: Observed) -> Iterator[Refusal]:
-    if seen.missing_bytes:
-        old = min(settings.segment_bytes for settings in seen.node_settings.values())
-        edit = Change(write_size(old), write_size(request.spec.segment_bytes))
-        yield Refusal(
-            f"storage.segment: {edit.wanted} needs {format_size(seen.missing_bytes)} more free "
-            "space on the disk of the nodes",
-            [_undo(request, {"storage.segment": edit}), Remedy(effect="or free that space")],
-            ["storage.segment"],
-        )
+    if not seen.missing_bytes:
+        return
+    wanted = request.spec.segment_bytes
+    remedies = [Remedy(effect="free that space")]
+    old = min(settings.segment_bytes for settings in seen.node_settings.values() or [DEFAULTS])
+    if old < wanted:
+        remedies.append(_write(request, "storage.segment", write_size(old)))
+    yield Refusal(
+        f"the disk of the nodes needs at least {format_size(seen.missing_bytes)} more free space "
+        f"for their logs (storage.segment: {write_size(wanted)})",
+        remedies,
+        ["storage.segment"],
+    )
 
 
 def _too_few_descriptors(
@@ -190,7 +194,7 @@ def _too_few_descriptors(
         remedies = [full_restart(seen.state), fewer]
     else:
         then = "; the cluster then needs a restart" if seen.is_running else ""
-        remedies = [fewer, Remedy(effect=f"or raise the limit (ulimit -Hn {needed}){then}")]
+        remedies = [fewer, Remedy(effect=f"raise the limit (ulimit -Hn {needed}){then}")]
     source = "the running cluster was started with" if keeps_supervisor else "this host allows"
     reason = f"limits.clients: needs {needed} file descriptors per node, and {source} {limit}"
     yield Refusal(reason, remedies, ["limits.clients"])

@@ -37,6 +37,8 @@ class StuckNodes:
             for name, deadline in self._deadlines.items()
         }
         self._notes = StartProgress(Deadline(None, self.seconds), notify, log_lines)
+        self._have_answered: set[str] = set()
+        self._had_new_leader = False
         self.stuck: list[str] = []
         self.is_serving = True
         self.is_decided = False
@@ -50,18 +52,22 @@ class StuckNodes:
         serves = _serves(before, view)
         if serves:
             self._serving.on_progress()
-        late = []
+        ready = [node.name for node in view.nodes if serves and node.state == "ready"]
+        late = [name for name in self._deadlines if name not in ready]
         for name, deadline in self._deadlines.items():
-            if serves and view.node(name).state == "ready":
+            # After a node's first answer, an election may need all the time again.
+            if name in ready or name in view.statuses.keys() - self._have_answered:
                 deadline.on_progress()
-                continue
-            late.append(name)
-            if not _only_follows_elections(view.node(name), before, view):
+            elif not _only_follows_elections(view.node(name), before, view):
                 self._progress[name].update(view, [name])
+        self._have_answered.update(view.statuses)
         self._notes.update(view, late)
         stuck = [name for name in late if self._is_overdue(view.node(name))]
         self.is_serving = not self._serving.has_passed
-        self.is_decided = stuck == late and serves == self.is_serving
+        has_new_leader = view.leader is not None and not _leader_lasts(before, view)
+        may_last = has_new_leader and not self._had_new_leader  # The next look tells.
+        self._had_new_leader = has_new_leader
+        self.is_decided = stuck == late and serves == self.is_serving and not may_last
         if view.obstacle():  # The nodes that answer lack a majority, and no restart changes that.
             stuck = [name for name in stuck if name not in view.statuses]
         # Without a leader, the other nodes may just be waiting for a node that makes progress.
