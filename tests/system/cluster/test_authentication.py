@@ -188,7 +188,7 @@ def test_down_and_up_switch_it_on_and_off_for_existing_data(tmp_path, monkeypatc
         for command in (["up"], ["restart", "--rolling"]):
             code, _, err = shell(*command)
             assert (code, "down && " in err) == (78, True), err
-        assert "authentication: can't change" in shell("status")[1]
+        assert "can't be applied: authentication: " in shell("status")[1]
         shell.document("down")
         shell.document("up")
         assert shell("get", "k")[1].strip() == "v"

@@ -209,7 +209,7 @@ def test_a_program_at_the_ports_of_a_stopped_cluster_is_not_taken_for_a_node(she
         assert "no node is running" in shell("events", "--for", "1ms")[2]
         code, _, err = shell("up")
 
-    assert (code, "a cluster keeps the ports that it began with" in err) == (78, True)
+    assert (code, "write base_port: " in err) == (78, True)
     with shell.running("events", "-f", "--json") as events:
         assert "listening" in events.stderr.readline()
         assert "no node is running; events are printed as soon as" in events.stderr.readline()
@@ -226,7 +226,7 @@ def test_up_with_another_size_is_refused_with_both_remedies(shell):
     assert code == 78
     assert "the cluster here has 1 node, not 2" in err
     assert "bin/cluster scale 2" in err
-    assert "bin/cluster up --nodes 2 --wipe" in err
+    assert "bin/cluster up --wipe --nodes 2" in err
 
     assert shell.document("up", "--nodes", "2", "--wipe")["started"] == ["n1", "n2"]
     assert len(shell.document("up")["nodes"]) == 2, "the data decides, not cluster.yaml"

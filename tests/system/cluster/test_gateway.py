@@ -218,7 +218,7 @@ def test_a_taken_port_is_found_before_anything_is_started(shell: Shell) -> None:
 
     assert code == 78
     assert f"port {port} (gateway, HTTP) is in use by pid {os.getpid()}" in err
-    assert "follow base_port only if they are `auto`" in err
+    assert "write http: auto " in err
 
 
 def test_the_gateway_ends_with_a_killed_supervisord_and_up_starts_it_again(running):

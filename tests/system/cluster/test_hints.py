@@ -74,14 +74,14 @@ CHANGES = {
     ("fsync", 1): [
         (LIMIT, "status", "restart"),
         ({"restart": "never"}, "restart --rolling", "down up"),
-        ({"cluster": "renamed"}, "up", "down snapshot snapshot up"),
+        ({"cluster": "renamed"}, "up", "down up"),
         ({"durability": "memory"}, "up", "export up import"),
     ],
     ("os", 2): [({"chaos": {"enabled": True}}, "isolate n1", "restart")],
     ("memory", 1): [
         (LIMIT, "status", BY_EXPORT),
         ({"authentication": True}, "up", BY_EXPORT),
-        ({"cluster": "renamed"}, "up", "export up import"),
+        ({"cluster": "renamed"}, "up", BY_EXPORT),
         ({"durability": "os"}, "up", "snapshot down snapshot up"),
     ],
     ("memory", 2): [(LIMIT, "restart --rolling", BY_EXPORT)],
@@ -119,17 +119,15 @@ def test_a_cluster_whose_files_were_deleted_keeps_its_keys(user, durability, del
     user.assert_repaired()
 
 
-@pytest.mark.parametrize(
-    ("durability", "verbs"), [("os", "down snapshot snapshot up"), ("memory", "export up import")]
-)
-def test_a_new_cluster_gets_the_size_of_the_old_one(user, durability, verbs):
+@pytest.mark.parametrize(("durability", "verbs"), [("os", "down up"), ("memory", BY_EXPORT)])
+def test_the_advice_for_a_new_name_keeps_an_edit_of_the_size(user, durability, verbs):
     user.begin(durability, 1)
     user.edit(nodes=3, cluster="renamed")
     assert f"write cluster: demo   in {user.file.name}" in user.output("up")
 
     user.follow("up", verbs)
 
-    assert [folder.name for folder in user.nodes.iterdir()] == ["n1"]
+    assert sorted(folder.name for folder in user.nodes.iterdir()) == ["n1", "n2", "n3"]
 
 
 def test_a_restart_counts_the_nodes_that_have_lost_their_memory(user):
