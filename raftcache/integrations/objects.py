@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 from raftcache.client import Client, Compare, Conflict, Incr
 from raftcache.client.requests.durations import TTL_S_MAX
 from raftcache.client.requests.interruptions import raise_if_interruption
-from raftcache.errors import OutOfRange, WrongType
+from raftcache.errors import REFUSALS, OutOfRange, WrongType
 from raftcache.limits import SHORT_KEY_BYTES_MAX
 
 from . import bulk
@@ -84,6 +84,8 @@ class ObjectCache:
         )
         self.serializer: Serializer = PICKLE
         self.waits = True
+        self.read_failures = 0
+        """How often the serializer could not read a value."""
         self._run = connection.run
         self._await_writes = connection.await_writes
         self._prefix = prefix
@@ -107,6 +109,7 @@ class ObjectCache:
             return self.serializer.loads(data)
         except Exception as error:  # noqa: BLE001 - for example, its class no longer exists
             raise_if_interruption(error)
+            self.read_failures += 1
             log.warning("the value of '%.*s' can't be read: %r", _LOGGED_CHARACTERS, key, error)
             return MISSING
 
@@ -226,6 +229,14 @@ class ObjectCache:
         """Delete an object; return whether the key existed."""
         name = self._name(key)
         return self._run(lambda client: client.delete(name), False, [name])
+
+    def delete_unreadable(self, key: str) -> None:
+        """Delete a value that can't be read, unless somebody changes it meanwhile."""
+        name = self._name(key)
+        record = self._run(lambda client: client.get_record(name), None, access="read")
+        if record is not None and self._loads(key, record.value) is MISSING:
+            with suppress(Conflict, *REFUSALS):
+                self._run(lambda client: client.delete(name, if_mod_rev=record.mod_rev), False)
 
     def delete_many(self, keys: Iterable[str]) -> bool:
         """Delete several objects; return False if an outage prevented it."""

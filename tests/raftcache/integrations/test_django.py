@@ -1,10 +1,12 @@
 """The backend for Django passes Django's own tests."""
 
 import asyncio
+import itertools
 import json
 import os
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
@@ -94,6 +96,34 @@ def test_get_or_set_returns_a_value_that_is_too_large(cache, kind, caplog):
 @BOTH_KINDS
 def test_get_or_set_returns_the_value_that_was_added_first(cache, kind):
     assert call(cache, kind, "get_or_set", "a", lambda: cache.set("a", "first")) == "first"
+
+
+@BOTH_KINDS
+def test_get_or_set_replaces_an_unreadable_value(cache, client, kind):
+    client.set("django::2:a", "no pickle")
+    assert call(cache, kind, "add", "a", "added", version=2) is False
+
+    assert call(cache, kind, "get_or_set", "a", "new", 1_000, version=2) == "new"
+
+    assert cache.get("a", version=2) == "new"
+    assert 900 < client.get_record("django::2:a").ttl <= 1_000
+
+
+@BOTH_KINDS
+@pytest.mark.parametrize("moment", range(3), ids=["first read", "second read", "computation"])
+def test_get_or_set_keeps_what_has_replaced_an_unreadable_value(node, client, kind, moment):
+    moments = itertools.count()
+
+    def convert(data=b"1"):
+        if next(moments) == moment:
+            client.set("django::1:a", "2")
+        return int(data)
+
+    serializer = SimpleNamespace(dumps=str, loads=convert)
+    cache = RaftCache(node.endpoint, {"OPTIONS": {"serializer": serializer}})
+    client.set("django::1:a", "no number")
+
+    assert call(cache, kind, "get_or_set", "a", convert) == cache.get("a") == 2
 
 
 @pytest.mark.parametrize("key_prefix", ["", "shop"])
