@@ -1,7 +1,8 @@
 """How the threads of a blocking client wait for a lock, a job or another caller's result.
 
 They share one connection, and each of them sleeps until its change has happened. If the process
-has too few file descriptors for that connection, they ask the leader from time to time instead.
+has too few file descriptors for that connection, or can't start its thread, they ask the leader
+from time to time instead.
 """
 
 import math
@@ -17,6 +18,7 @@ from .connections.shared.connection import Connection
 from .connections.shared.threads import signal
 from .requests import wire_format
 from .requests.clock import left, now_s
+from .requests.interruptions import raise_if_interruption
 from .requests.routing import Kind, Routing
 from .requests.specs import AtLeader, RequestSpec
 from .requests.steps import Changed, Steps, Within
@@ -73,13 +75,11 @@ class ChangeWaits(SharedPolls[_Wait | None]):
     def wait(self, step: Changed, perform: Perform) -> object | None:
         """Return the first event, or None after the timeout or when the client is closed."""
         wait, done = _Wait(step), signal()
-        while not (self._is_polling or descriptors.have_room()):
-            wait.ask_after_pause(perform)
-            if wait.is_over:
-                return wait.cursor.next_event()
         try:
-            self._waits[wait] = done.give
-            self.wake()
+            while not self._hand_over(wait, done.give):
+                wait.ask_after_pause(perform)
+                if wait.is_over:
+                    return wait.cursor.next_event()
             if not self.is_closed:
                 done.wait(left(wait.deadline) if step.seconds < math.inf else -1)
         finally:
@@ -87,6 +87,18 @@ class ChangeWaits(SharedPolls[_Wait | None]):
         if wait.error is not None:
             raise wait.error
         return wait.cursor.next_event()
+
+    def _hand_over(self, wait: _Wait, wake: Callable[[], None]) -> bool:
+        """Pass a wait to the polling thread if possible; return whether ``wake`` gets called."""
+        if not (self._is_polling or descriptors.have_room()):
+            return False
+        self._waits[wait] = wake
+        try:
+            self.wake()
+        except RuntimeError as error:  # Python 3.12.0 to 3.12.2 start no thread at exit.
+            raise_if_interruption(error)
+            return self._waits.pop(wait, None) is None
+        return True
 
     def _end(self, wait: _Wait) -> None:
         if (wake := self._waits.pop(wait, None)) is not None:

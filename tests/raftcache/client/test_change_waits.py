@@ -1,10 +1,12 @@
 """The waiting threads of a blocking client share one connection, and leave a node that fails."""
 
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
 from raftcache.client import change_waits, shared_polls
+from raftcache.client.connections.blocking import worker
 from raftcache.client.connections.shared import descriptors
 from raftcache.client.requests.steps import Changed
 from raftcache.node.requests import watches
@@ -142,3 +144,16 @@ def test_wait_begins_to_share_the_connection_once_descriptors_are_free(
     wait_until(lambda: b"a" in idle_keys(store))
     client.set("a", "1")
     assert client.finish(first).key == b"a"
+
+
+def test_wait_needs_no_new_thread(client, store, wait_for, monkeypatch):
+    refusal = RuntimeError("can't create new thread at interpreter shutdown")
+    monkeypatch.setattr(worker, "start", Mock(side_effect=refusal))
+    wait = wait_for(b"k")
+    wait_until(lambda: wait.done() or any(sent.get("key") == b"k" for sent in list(store.requests)))
+
+    client.set("k", "1")
+
+    assert client.finish(wait).key == b"k"
+    assert client.queue("empty").get(timeout=0.05) is None
+    monkeypatch.undo()
