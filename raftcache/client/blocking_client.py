@@ -1,6 +1,5 @@
 """The blocking client. Calls of several threads run at the same time (``driver_pool``)."""
 
-import time
 import weakref
 from collections.abc import Awaitable, Coroutine, Iterator
 from functools import partial
@@ -15,7 +14,7 @@ from .connections.blocking.driver_pool import DriverPool
 from .connections.blocking.session import BlockingSessionManager
 from .connections.blocking.transport import Interrupted
 from .connections.shared.session_manager import Cleanup
-from .connections.shared.threads import refuse_eventlet
+from .connections.shared.threads import pause, refuse_eventlet
 from .connections.shared.zmq_context import warn_of_dropped
 from .fixture_client import local_client
 from .locks.locks import Lock, OnRisk
@@ -306,7 +305,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         return run_steps(steps, lambda step: self._perform_step(step, deadline))
 
     def _sleep(self, seconds: float) -> None:
-        time.sleep(seconds)
+        pause(seconds)
 
     def _await(self, result: Awaitable[Any]) -> NoReturn:
         if isinstance(result, Coroutine):

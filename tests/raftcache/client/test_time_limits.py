@@ -1,21 +1,25 @@
-"""The exception of a signal handler reaches the caller, also where errors are ignored."""
+"""The exception of a time limit reaches the caller, also where errors are ignored."""
 
 import asyncio
+import ctypes
 import functools
 import signal
+import sys
+import threading
 from dataclasses import dataclass
 from unittest.mock import Mock
 
 import pytest
 
 from raftcache.client import AsyncClient, Client, Codec, discovery, recipes
+from raftcache.client.connections.shared import threads
 from raftcache.client.requests.comparisons import is_same
 from raftcache.client.requests.interruptions import suppress_unless_interrupted
 from raftcache.client.requests.recipe_keys import is_skipped
 from raftcache.client.requests.wire_format import decoded
 from raftcache.integrations.objects import ObjectCache
 from raftcache.integrations.options import read_options
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 
 class TimeLimitError(RuntimeError):
@@ -155,3 +159,61 @@ def test_a_timeout_error_of_a_handler_is_no_error_of_the_system(node, monkeypatc
 
     with pytest.raises(TimeoutError, match="the time limit"):
         Client.local(tmp_path) if place == "discovery" else asyncio.run(get())
+
+
+def raise_in_thread(call, function_name):
+    """Run a call in a thread, and end it as Dramatiq does once it stays in the named function."""
+    raised, places = [], [None]
+
+    def stays():
+        frame = sys._current_frames()[thread.ident]
+        places.append((frame.f_code.co_qualname, frame.f_lasti))
+        return places[-1] == places[-2] and places[-1][0] == function_name
+
+    def run():
+        with pytest.raises(TimeLimitError):
+            call()
+        raised.append(True)
+
+    thread = threading.Thread(target=run, daemon=True)
+    thread.start()
+    wait_until(stays)
+    ctypes.pythonapi.PyThreadState_SetAsyncExc(
+        ctypes.c_ulong(thread.ident), ctypes.py_object(TimeLimitError)
+    )
+    wait_until(lambda: raised)
+
+
+@pytest.mark.parametrize(
+    ("call", "function_name"),
+    [
+        (lambda client: client.lock("held").acquire(), "Signal.wait"),
+        (lambda client: client.queue("empty").get(timeout=600), "Signal.wait"),
+        (lambda client: client._sleep(600), "pause"),
+    ],
+    ids=["lock", "job", "pause"],
+)
+def test_a_time_limit_ends_a_waiting_thread(cached, monkeypatch, call, function_name):
+    monkeypatch.setattr(threads, "_THREAD_WAKE_S", 0.02)
+    client = cached[0]
+
+    with client.lock("held"):
+        raise_in_thread(lambda: call(client), function_name)
+
+    wait_until(lambda: client.count("lock/") == 0)
+
+
+def test_a_time_limit_in_the_wait_for_a_session_leaves_the_client_usable(cached, monkeypatch):
+    client = cached[0]
+    lock = client._sessions._opening
+
+    def acquire(*arguments):
+        lock.acquire(*arguments)
+        raise TimeLimitError
+
+    monkeypatch.setattr(client._sessions, "_opening", Mock(wraps=lock, acquire=acquire))
+
+    with pytest.raises(TimeLimitError):
+        client.session()
+    assert lock.acquire(False)
+    lock.release()

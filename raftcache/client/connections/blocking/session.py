@@ -5,7 +5,9 @@ thread starts with the first session and holds no reference to the client.
 """
 
 import sys
+from _thread import RLock
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -48,7 +50,8 @@ class BlockingSessionManager(SessionManager):
         super().__init__(ttl_ms, exactly_once=exactly_once)
         self.keepalive = BackgroundTransport("raftcache-session", endpoints, key, self._keep_alive)
         """Renews the current session. Close it before the session."""
-        self._opening = allocate_lock()
+        self._opening = RLock()
+        """Only its owner can release this kind of lock."""
         self._numbering = allocate_lock()
         self._listeners = listeners
         outage = self.keepalive.routing.nodes.watch_outage
@@ -67,13 +70,14 @@ class BlockingSessionManager(SessionManager):
         return SessionManager.try_number(self, fields, numbers) if _has_gil() else None
 
     async def _open_or_wait(self, transport: Transport, deadline_ms: float) -> None:
-        if not self._opening.acquire(True, _CHECK_S):
-            await transport.sleep(0)  # raises if the call was cancelled
-            return
-        try:
-            await self._open(transport, deadline_ms)
+        try:  # a time limit can be raised in this thread just when it gets the lock
+            if self._opening.acquire(True, _CHECK_S):
+                await self._open(transport, deadline_ms)
+            else:
+                await transport.sleep(0)  # raises if the call was cancelled
         finally:
-            self._opening.release()
+            with suppress(RuntimeError):  # this thread did not get the lock
+                self._opening.release()
 
     def _use(self, session: Session) -> None:
         self.current = session

@@ -9,6 +9,7 @@ import math
 import select
 import sys
 import threading
+import time
 from collections.abc import Callable
 from functools import partial
 from importlib import import_module
@@ -36,6 +37,9 @@ new_poll: Callable[[], Any] | None = original("select", "poll") if hasattr(selec
 
 
 _WAKE_S = 0.1
+_THREAD_WAKE_S = 1.0
+"""How long any thread sleeps at a time. An exception that another thread raises in it, such as
+Dramatiq's time limit, arrives only when it wakes up. Smaller: idle threads cost more."""
 
 
 class Signal:
@@ -51,12 +55,12 @@ class Signal:
         """Wait for the signal, at most this many seconds. Negative: forever.
 
         Python may miss an operating system signal that arrives just before it waits for a lock, or
-        in another thread. So the main thread wakes up regularly, which lets signal handlers run.
+        in another thread. So the main thread wakes up more often, which lets signal handlers run.
         """
         if self._lock.locked():
             require_threads()
         until = math.inf if seconds < 0 else now_s() + seconds
-        wake_s = _WAKE_S if runs_signal_handlers(get_ident()) else threading.TIMEOUT_MAX
+        wake_s = _WAKE_S if runs_signal_handlers(get_ident()) else _THREAD_WAKE_S
         while True:
             left = until - now_s()
             if self._lock.acquire(True, max(0.0, min(left, wake_s))):
@@ -67,6 +71,14 @@ class Signal:
     def give(self) -> None:
         """Set the event."""
         self._lock.release()
+
+
+def pause(seconds: float) -> None:
+    """Sleep in the application's thread or greenlet, so that a time limit can end the sleep."""
+    while seconds > _THREAD_WAKE_S:
+        time.sleep(_THREAD_WAKE_S)
+        seconds -= _THREAD_WAKE_S
+    time.sleep(seconds)
 
 
 def runs_signal_handlers(ident: int) -> bool:
