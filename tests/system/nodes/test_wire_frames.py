@@ -216,9 +216,7 @@ def test_http_request_on_the_client_port_does_not_block_others(target: Target) -
     [
         pytest.param(b"\x02" + struct.pack(">Q", 2**63), id="a frame of 2^63 bytes"),
         pytest.param(b"\x02" + struct.pack(">Q", 2**40), id="a frame of a TiB"),
-        pytest.param(b"\x04\x05\x04JUNK", id="an unknown command"),
         pytest.param(b"\x06" + struct.pack(">Q", 2**62), id="a command of 2^62 bytes"),
-        pytest.param(b"\xf8" * 1000, id="reserved flags"),
     ],
 )
 def test_a_protocol_error_after_the_handshake_closes_the_connection(
@@ -227,9 +225,24 @@ def test_a_protocol_error_after_the_handshake_closes_the_connection(
     with socket.create_connection(target.address(), timeout=BOUND_S) as connection:
         _greet(connection)
         _send_until_closed(connection, after_handshake)
-        connection.shutdown(socket.SHUT_WR)
 
         _read_to_end(connection)
+
+
+@pytest.mark.parametrize(
+    "delimiter",
+    [
+        pytest.param(b"\x04\x05\x04JUNK\x01\x00", id="after an unknown command"),
+        pytest.param(b"\xf9\x00", id="with reserved flags"),
+    ],
+)
+def test_unknown_commands_and_flags_are_ignored(target: Target, delimiter: bytes) -> None:
+    request = pack({"op": "ping"})
+    with socket.create_connection(target.address(), timeout=BOUND_S) as connection:
+        _greet(connection)
+        connection.sendall(delimiter + bytes([0, len(request)]) + request)
+
+        assert _read_exactly(connection, 2) == b"\x01\x00"  # the delimiter of a reply
 
 
 def test_unfinished_multipart_message_does_not_block_others(target: Target) -> None:
