@@ -106,16 +106,16 @@ def results_of(op: str, reply: Result) -> list[Result]:
     return reply.get("results") or [reply]
 
 
+def failure_of(error: RequestError) -> Result:
+    """Return the error of a request as the result of an operation."""
+    message = error.message.removeprefix(f"{error.code}: ")
+    return {"ok": False, "error": error.code, "message": message, "applied": error.applied}
+
+
 def outcome_after(error: RequestError, op: str, operations: list[Operation]) -> Outcome:
     """Return the outcome of a batched request that has failed."""
     if op == "get" and isinstance(error, WrongType):
-        message = error.message.removeprefix(f"{error.code}: ")
-        failure: Result = {
-            "ok": False,
-            "error": error.code,
-            "message": message,
-            "applied": error.applied,
-        }
+        failure = failure_of(error)
         if "type" in error.extra:
             failure["type"] = error.extra["type"]
         return [failure]

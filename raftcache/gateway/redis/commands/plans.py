@@ -45,6 +45,8 @@ class Plan(msgspec.Struct, frozen=True):
     """Whether ``reply`` also gets the failures of operations whose keys have another type."""
     returns_old_value: bool = False
     """Whether an option makes the command reply with the value that it overwrites."""
+    lock_ms: int = 0
+    """The time to live of ``SET NX``, which is repeated if its key expires before the reply."""
 
     @property
     def writes(self) -> bool:

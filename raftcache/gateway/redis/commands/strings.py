@@ -162,12 +162,25 @@ def set_(database: Database, arguments: Arguments) -> Plan:
     operations = [write]
     for option in options.keys() & UNITS.keys():
         operations = _expiring(write, option, options[option], arguments)
+    if b"NX" in options:
+        return _set_if_absent(operations, returns_old_value=b"GET" in options)
     if b"GET" in options:
         return replace(_set_and_get(operations, options), returns_old_value=True)
     plan = Plan(operations, ok)
-    if b"NX" in options or b"XX" in options:
-        return guarded([condition(key, "exists", b"XX" in options)], plan, None)
+    if b"XX" in options:
+        return guarded([condition(key, "exists", True)], plan, None)
     return plan
+
+
+def _set_if_absent(operations: list[Operation], *, returns_old_value: bool) -> Plan:
+    """Return the plan of ``SET`` with ``NX``."""
+    key = operations[0]["key"]
+    plan = guarded([condition(key, "exists", False)], Plan(operations, ok), None)
+    return replace(
+        _after_get(key, plan) if returns_old_value else plan,
+        returns_old_value=returns_old_value,
+        lock_ms=operations[-1].get("ttl_ms") or 0,
+    )
 
 
 def _set_and_get(operations: list[Operation], options: Collection[bytes]) -> Plan:
@@ -176,9 +189,6 @@ def _set_and_get(operations: list[Operation], options: Collection[bytes]) -> Pla
     key = write["key"]
     if b"XX" in options:
         return _after_get(key, _if_string(key, operations))
-    if b"NX" in options:
-        creation = guarded([condition(key, "exists", False)], Plan(operations, ok), None)
-        return _after_get(key, creation)
     # No condition holds both for a string and for no key, but `prev` refuses a collection.
     ending = _if_string(key, endings)
 

@@ -122,6 +122,22 @@ def test_lock_passes_to_the_next_waiter_when_the_holders_session_expires(store):
     assert store.ask(**_write("k", second.result))["mod_rev"] > 0
 
 
+def test_a_lock_is_not_granted_if_its_session_has_ended_before_the_last_reply(store):
+    queue = Queue("lock", "l")
+    session = Actor(store, queue.first).session
+    steps = acquire(queue, timeout=None)
+    next(steps)
+    creation = steps.send(session).spec
+    store.set(creation.fields["key"], b"")
+    listing = steps.send(store.rev).spec
+    page = listing.read(store.ask(listing.op, **listing.fields))
+
+    session.renewed_ms -= session.ttl_ms
+
+    assert steps.send(page).spec.op == "batch", "it leaves the queue"
+    assert isinstance(steps.send([True]), NeedSession)
+
+
 def _write(key: str, held: Held) -> Request:
     fence = {"key": held.fence.key, "create_rev": held.fence.create_rev}
     return {"op": "set", "key": key.encode(), "value": b"v", "fence": fence}
