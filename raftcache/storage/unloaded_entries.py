@@ -16,6 +16,7 @@ from raftcache.errors import DiskFailed
 from raftcache.raft.log import UnloadedData, data_bytes_of
 from raftcache.raft.types import Entry, EntryKind, Index, Term
 
+from .advice import how_to_replace
 from .files import Files
 from .wal import decode_batches
 from .wal_format import SECTOR_BYTES, frame_bytes, segment_check
@@ -25,7 +26,7 @@ from .wal_reader import SegmentScan, intact_frames
 RANGE_BYTES = 256 * 1024
 """How much of a segment is read at once, unless a frame is larger."""
 LOADED_BYTES = 16 * 1024 * 1024
-"""How much of the log's end stays in memory."""
+"""How much of the log's end stays in memory, at least."""
 
 
 @dataclass(slots=True)
@@ -62,11 +63,13 @@ def unload_entries(
 ) -> None:
     """Replace the commands of all but the newest entries by their place on disk.
 
-    Entries stay in memory if their segment can't be kept open.
+    Entries stay in memory if their segment can't be kept open. So do those of the newest segment:
+    no later file proves its length, so the next start would accept an older copy of it.
     """
     segments: dict[str, _OpenSegment] = {}
     end = len(entries)
     loaded_bytes = 0
+    newest_path = ranges[-1].path if ranges else ""
     while ranges and end:
         frames = ranges.pop()
         start = min(end, max(0, frames.first_index - entries[0].index))
@@ -74,7 +77,7 @@ def unload_entries(
         end = start
         size_bytes = data_bytes_of([entries[at] for at in positions])
         loaded_bytes += size_bytes
-        if loaded_bytes <= LOADED_BYTES or not size_bytes:
+        if loaded_bytes <= LOADED_BYTES or frames.path == newest_path or not size_bytes:
             continue
         if frames.path not in segments:
             if len(segments) >= open_files_max:
@@ -116,12 +119,14 @@ class _OpenSegment:
             for entry in batch.entries
         ]
         if not any(entry.index == index and entry.term == term for entry in entries):
-            raise _unreadable(frames, index, "the file was changed")
+            raise _unreadable(frames, index, "the file was damaged or overwritten")
         return entries
 
 
 def _unreadable(frames: FrameRange, index: Index, why: str) -> DiskFailed:
+    directory = frames.path.rpartition("/")[0]
     return DiskFailed(
         f"{frames.path}: entry {index} was intact when this node started, but can't be read again: "
-        f"{why}. Start the node again, so that it checks all its files"
+        f"{why}. The node has no other copy of the entry, so it stops. Start it again, so that it "
+        f"checks its files. If it finds damage, replace it. {how_to_replace(directory)}"
     )

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from raftcache.alarms import log_deleted
-from raftcache.errors import RaftCacheError, StateLost, StorageError
+from raftcache.errors import DiskFailed, RaftCacheError, StateLost, StorageError
 from raftcache.node.context import NodeContext
 from raftcache.node.interfaces import OpenedState
 from raftcache.node.scheduler import LOG_TIMERS, Task
@@ -118,10 +118,20 @@ class LogRepair:
     def _begin_check(self) -> None:
         if self._check is None and self._opened.wal is not None:
             repairs = bool(self._node.lost_files)
-            log = self._log_in_memory() if repairs else None
+            log = self._log_to_store() if repairs else None
             self._check = _Check(self._snapshots.newest, self._waiting, repairs, log)
             self._waiting = []
             self._node.storage.run(partial(self._run_check, self._opened.wal, self._check))
+
+    def _log_to_store(self) -> tuple[HardState, tuple[Index, Term], list[Entry]] | None:
+        """Return the log for a repair. Entries that a start has left on disk may be overwritten."""
+        try:
+            return self._log_in_memory()
+        except DiskFailed:
+            # Stop only after `Wal.reattach`, which keeps the next start from using an older log.
+            if self._node.storage.is_detached:
+                return None
+            raise
 
     def _log_in_memory(self) -> tuple[HardState, tuple[Index, Term], list[Entry]] | None:
         """Return the state that the submitted batches lead to, from the newest snapshot on."""

@@ -62,14 +62,16 @@ def random_batches(random):
                 Entry(last, term, EntryKind.NOOP) if is_noop else entry(last, term, data)
             )
         batches.append(batch(*entries, term=term))
-    return [*batches, batch(entry(last + 1, term))]
+    fills_newest_segment = entry(last + 2, term, bytes(8_192))
+    return [*batches, batch(entry(last + 1, term)), batch(fills_newest_segment)]
 
 
 @pytest.mark.parametrize("seed", range(scaled(10)))
 def test_entries_are_read_again_in_any_order_also_after_replacements(tmp_path, seed):
     random = Random(seed)
     entries, log = recover(tmp_path, random_batches(random))
-    assert loaded(log) == [one.index for one in entries if one.kind is EntryKind.NOOP]
+    assert {one.index for one in entries if one.kind is EntryKind.NOOP} <= set(loaded(log))
+    assert len(loaded(log)) < len(entries)
     assert data_bytes_of(entries) - len(entries) <= log.data_bytes <= data_bytes_of(entries)
 
     for one in random.sample(entries, len(entries)):
@@ -81,9 +83,10 @@ def test_entries_are_read_again_in_any_order_also_after_replacements(tmp_path, s
 
 def test_a_slice_loads_its_entries_and_few_others(tmp_path):
     entries, log = recover(tmp_path, plain_batches())
+    before = set(loaded(log))
 
     assert log.slice(10, 30, 3 * len(entries[0].data)) == tuple(entries[9:12])
-    assert set(loaded(log)) <= set(range(8, 16))
+    assert set(loaded(log)) - before <= set(range(8, 16))
 
 
 @pytest.mark.parametrize(("loaded_bytes", "is_all"), [(27_000, True), (26_999, False)])
@@ -126,7 +129,7 @@ def test_a_segment_that_was_changed_since_the_start_is_refused(tmp_path, size):
     for length in (SECTOR_BYTES, size):
         os.truncate(tmp_path / segment_name(1), length)
 
-    with pytest.raises(DiskFailed, match=f"{segment_name(1)}: entry 1 .* Start the node again"):
+    with pytest.raises(DiskFailed, match=f"{segment_name(1)}: entry 1 .* Start it again.* replace"):
         log.entry(1)
 
 
@@ -148,3 +151,11 @@ def test_open_segments_are_limited_and_closed_with_their_last_entry(tmp_path, mo
     assert log.slice(1, 30, 2**30) == tuple(entries)
 
     assert handles == set()
+
+
+def test_entries_outlast_an_overwritten_newest_segment(tmp_path):
+    entries, log = recover(tmp_path, plain_batches())
+
+    os.truncate(max(tmp_path.glob("wal-0*.seg")), SECTOR_BYTES)
+
+    assert log.slice(1, 30, 2**30) == tuple(entries)

@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from orchestrator.verification.simulation.world.disk import SimulatedDisk
-from raftcache.errors import StorageError
-from raftcache.node.snapshots.log_repair import FILE_CHECK_MS, REPAIR_MS
+from raftcache.errors import DiskFailed, StorageError
+from raftcache.node.snapshots.log_repair import FILE_CHECK_MS, REPAIR_MS, LogRepair
 from raftcache.status import Status
 from raftcache.storage.recovery import Recovery
 from raftcache.storage.wal_format import NEXT_NAME, segment_number
@@ -293,3 +293,20 @@ def test_a_leader_without_files_stays_if_no_other_node_can_be_elected(others):
     assert cluster.ask(leader, "get", key=b"any")["ok"]
     running = followers[1:] if others == "one is down" else followers
     assert {cluster.ask(name, "status")["role"] for name in running} == {"follower"}
+
+
+def test_a_node_that_cannot_read_its_entries_again_leaves_no_older_log_to_start_with(monkeypatch):
+    cluster, leader, copies = with_old_copies(WITHOUT_SNAPSHOTS)
+    host, identity = cluster.hosts[leader], cluster.process(leader).recovered.identity
+
+    def fail(_repair):
+        raise DiskFailed("the file was changed")
+
+    monkeypatch.setattr(LogRepair, "_log_in_memory", fail)
+    swap(host, copies[leader])
+    cluster.run_ms(FILE_CHECK_MS)
+    alarms(cluster, leader)
+    cluster.run_until(lambda: not cluster.alive)
+
+    with pytest.raises(StorageError):
+        Recovery(host.disk, host.directory, identity, may_lack_snapshot=False).check()
