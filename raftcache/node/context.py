@@ -16,7 +16,7 @@ from raftcache.raft.configuration import has_quorum, server_id_of
 from raftcache.raft.core import Raft
 from raftcache.raft.types import Role, ServerId
 from raftcache.settings import Limits
-from raftcache.status import Leader
+from raftcache.status import Leader, SkippedGap
 from raftcache.store.machine import StateMachine
 from raftcache.transport.fault_injection import LinkFaults
 
@@ -95,6 +95,7 @@ class NodeContext(BaseNode):
     waiting_workers: WaitingWorkers = field(default_factory=WaitingWorkers)
     job_search: JobSearch = field(default_factory=JobSearch)
     gateway_reports: GatewayReports = field(default_factory=GatewayReports)
+    skipped_gap: SkippedGap | None = None
     restores_with_peers: bool = False
     """Whether this node is set to restore a cluster of several nodes, which may not vote yet."""
     lost_files: list[str] = field(default_factory=list)

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from raftcache.checksum import crc32
-from raftcache.errors import RaftCacheError
+from raftcache.errors import DiskFailed, RaftCacheError
 
 from .files import Files, join, replace_file
 from .identity import IDENTITY_NAME, Identity, decode_identity
@@ -32,10 +32,16 @@ class ClockRecord(msgspec.Struct, frozen=True):
     """The real time less the cluster time."""
 
     def real_ms(self, boot_id: str, since_boot_ms: int, wall_ms: int) -> int:
-        """Return the real time at these readings. The wall clock counts only across boots."""
+        """Return the real time at these readings.
+
+        With the same boot ID, the earlier result counts, because either clock may be ahead: the
+        wall clock may have been set, and clones of a virtual machine share the ID, but not the
+        uptime.
+        """
+        by_wall_ms = wall_ms - self.wall_origin_ms
         if boot_id == self.boot_id:
-            return since_boot_ms - self.boot_origin_ms
-        return wall_ms - self.wall_origin_ms
+            return min(by_wall_ms, since_boot_ms - self.boot_origin_ms)
+        return by_wall_ms
 
 
 class ClockFile:
@@ -95,6 +101,20 @@ class ClockFile:
 
     def _checksum(self, text: bytes) -> bytes:
         return b"%08x" % crc32(self._owner + text)
+
+
+def write_first_record(
+    files: Files, directory: str, identity: Identity, record: ClockRecord | None
+) -> None:
+    """Let a new node count the time until its first start like a stop, if there is a record.
+
+    Raises:
+        DiskFailed: the file system refused.
+    """
+    if record is not None and not ClockFile(files, directory, identity).write(record):
+        raise DiskFailed(
+            f"could not write {join(directory, CLOCK_NAME)}: the disk is full or faulty"
+        )
 
 
 def _owner_of(identity: Identity) -> bytes:

@@ -14,16 +14,20 @@ from typing import Final
 
 import msgspec
 
+from raftcache.common.system.clocks import since_boot_s
+from raftcache.common.system.host import boot_clock_id, kernel_boot_id
 from raftcache.errors import StorageError
 from raftcache.limits import SESSION_NUMBER_MAX
 from raftcache.store.apply.unacknowledged_pops import requeue_all
 from raftcache.store.machine import StateMachine
+from raftcache.store.model.commands import SkipTime
 from raftcache.store.model.records import DELETE
 from raftcache.store.snapshots.reader import Restorer
 from raftcache.store.snapshots.writer import SESSIONS_VERSION, SnapshotRun
 from raftcache.store.state.keyspace import Keyspace
 from raftcache.store.state.watch_tokens import WATCH_TOKENS_VERSION, WatchTokens
 
+from .clock_file import ClockRecord
 from .snapshot_file import SnapshotReader, naming_damage
 from .snapshot_format import SnapshotTime
 
@@ -66,7 +70,7 @@ class RestoredSnapshot:
 
     Args:
         reader: the saved snapshot. All of it is read and checked.
-        keep_ttl: do not deduct the time since the snapshot was taken from times to live.
+        keep_ttl: times to live do not count the time between the snapshot and the first start.
         on_progress: is called often, also while :meth:`slices` runs.
 
     Raises:
@@ -88,11 +92,15 @@ class RestoredSnapshot:
         """How many keys were removed with their sessions."""
         now_us = time.time_ns() // 1_000
         now_ms = now_us // 1_000
+        boot_ms = int(since_boot_s() * 1_000)
         taken = reader.meta.taken
         self.warnings = _warnings(reader, keyspace, now_us, keep_ttl=keep_ttl)
         if taken is not None:
             passed_ms = 0 if keep_ttl else max(0, now_ms - taken.wall_ms)
             advance_time(keyspace, max(keyspace.time_ms, taken.cluster_ms) + passed_ms)
+        wall_ms = max(now_ms, taken.wall_ms if taken else 0)
+        self.clock = None if keep_ttl else _clock_record(keyspace, boot_ms, wall_ms)
+        """The record by which the new nodes count the time until their first start."""
         self.expired_keys = saved_keys - self.bound_keys - len(keyspace)
         skip_revisions(keyspace, base_revision(keyspace.store_rev, now_us))
         self.meta = msgspec.structs.replace(
@@ -170,6 +178,14 @@ def skip_revisions(keyspace: Keyspace, store_rev: int) -> None:
         last = keyspace.watch_tokens.last
         keyspace.watch_tokens = WatchTokens()
         keyspace.watch_tokens.last = max(last, store_rev)
+
+
+def _clock_record(keyspace: Keyspace, since_boot_ms: int, wall_ms: int) -> ClockRecord | None:
+    """Relate the cluster time to these readings; None if the data is too old to count a stop."""
+    if keyspace.command_version < SkipTime.since:
+        return None
+    clock_id, time_ms = boot_clock_id(kernel_boot_id()), keyspace.time_ms
+    return ClockRecord(clock_id, since_boot_ms - time_ms, wall_ms - time_ms, 0)
 
 
 def _warnings(

@@ -20,7 +20,6 @@ from raftcache.common.system.host import kernel_boot_id
 from raftcache.common.text.program import PROGRAM
 from raftcache.errors import RaftCacheError
 from raftcache.storage.clock_file import ClockFile, ClockRecord
-from raftcache.storage.directory import check_owner
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.identity import IDENTITY_NAME
 from raftcache.storage.salvage import Directory, Salvage, salvage
@@ -190,15 +189,9 @@ def _build_folders(
             node_bytes = seed.size_bytes + SEGMENTS_PER_NODE * spec.segment_bytes
             _require_space(paths, len(new.nodes) * node_bytes)
             notes.say("writing the new folders of the nodes")
-            bootstrap_nodes(staged, new, spec, seed)
+            bootstrap_nodes(staged, new, spec, seed, _clock_of(paths, found))
     else:
         bootstrap_nodes(staged, new, spec)
-    if clock := _clock_of(paths, found):
-        for name in new.voters():
-            folder = str(staged.data(name))
-            identity = check_owner(OS_FILES, folder, new.cluster_id, name, None)
-            if not ClockFile(OS_FILES, folder, identity).write(clock):
-                raise BadConfiguration(f"the disk of {from_here(paths.nodes)} is full or faulty")
 
 
 def _require_space(paths: Paths, size: int) -> None:

@@ -83,7 +83,7 @@ def _node_unit(spec: Spec) -> str:
 [Unit]
 Description=Node of Raft Cache
 Wants=network-online.target
-After=network-online.target
+After=network-online.target time-sync.target
 # The default dependencies, except one: the boot does not wait until the cluster has a leader.
 DefaultDependencies=no
 Requires=sysinit.target
@@ -138,7 +138,7 @@ def _gateway_unit(spec: Spec) -> str:
 [Unit]
 Description=Gateway of Raft Cache
 Wants=network-online.target
-After=network-online.target{local_node}
+After=network-online.target time-sync.target{local_node}
 StartLimitIntervalSec=0
 
 [Service]

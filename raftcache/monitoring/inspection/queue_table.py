@@ -6,6 +6,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from raftcache.common.formats.inspect_replies import GroupInfo, JobQueue, QueueInfo
+from raftcache.common.text.durations import in_largest_unit
 from raftcache.job_systems.queues import needs_workers
 from raftcache.status import CollectionLength
 
@@ -74,15 +75,6 @@ def printable_name(name: bytes, bytes_max: int) -> str:
     """Return the start of a name as one line of text without control characters."""
     text = name[:bytes_max].decode(errors="backslashreplace")
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
-
-
-def in_largest_unit(milliseconds: int) -> tuple[int, str]:
-    """Return a duration in the largest unit of which it has at least two."""
-    seconds = milliseconds // 1_000
-    for unit, length in (("d", 86_400), ("h", 3_600), ("min", 60)):
-        if seconds >= 2 * length:
-            return seconds // length, unit
-    return seconds, "s"
 
 
 def _row_of(queue: AnyQueue) -> QueueRow:

@@ -22,6 +22,7 @@ from raftcache.node.startup import (
 from raftcache.protocol.join import JoinAnswer
 from raftcache.raft.configuration import server_id_of
 from raftcache.storage.claim import take_claim
+from raftcache.storage.clock_file import write_first_record
 from raftcache.storage.directory import bootstrap
 from raftcache.storage.origin import EMPTY, draw_cluster_id, read_source
 from raftcache.storage.restore import RestoredSnapshot
@@ -162,6 +163,7 @@ def _restore(home: DataDirectory, created: JoinAnswer, seed: RestoredSnapshot) -
         bootstrap(
             home.directory, identity, segment_bytes=home.segment_bytes, files=home.files, seed=seed
         )
+        write_first_record(home.files, home.directory, identity, seed.clock)
     finally:
         seed.free()
     return open_data_directory(home._replace(incarnation=created.incarnation))

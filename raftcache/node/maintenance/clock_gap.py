@@ -72,6 +72,11 @@ class ClockGap:
         waited_ms = self._real.since_boot_ms() - self.query.since_boot_ms
         return waited_ms >= (WAIT_MS if is_agreed else DISAGREEMENT_WAIT_MS)
 
+    @property
+    def start_ms(self) -> int:
+        """The latest cluster time that is known to have passed before the gap."""
+        return self._heard_ms or self._time_ms
+
     def end_ms(self) -> int:
         """Return the cluster time with which the cluster would continue now."""
         real_ms = self._agreed_real_ms()

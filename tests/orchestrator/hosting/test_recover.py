@@ -116,13 +116,13 @@ def test_data_above_the_cache_is_reported_before_the_question(
     assert ("but cache.max_bytes allows" in capsys.readouterr().out) == warns
 
 
-def test_keys_keep_their_time_to_live_and_warnings_are_shown(paths, monkeypatch, capsys):
+def test_keys_age_during_a_recovery_and_warnings_are_shown(paths, monkeypatch, capsys):
     monkeypatch.setattr(recover, "bootstrap_nodes", Mock())
     monkeypatch.setattr(recover, "load_seed", Mock(return_value=(Mock(warnings=["late"]), None)))
 
     run(paths)
 
-    assert recover.load_seed.call_args.kwargs == {"keep_ttl": True}
+    assert recover.load_seed.call_args.kwargs == {"keep_ttl": False}
     assert "warning: late" in capsys.readouterr().out
 
 

@@ -68,3 +68,10 @@ def test_a_failed_write_leaves_no_outdated_record(file, tmp_path):
         replace(RECORD, stopped_ms=900)
     )
     assert file.read() is None
+
+
+@pytest.mark.parametrize(
+    ("boot_id", "since_boot_ms", "real_ms"), [("same", 9, 5), ("same", 2, 2), ("other", 2, 5)]
+)
+def test_the_time_since_boot_can_only_shorten_a_stop(boot_id, since_boot_ms, real_ms):
+    assert ClockRecord("same", 0, 100, 0).real_ms(boot_id, since_boot_ms, 105) == real_ms

@@ -236,3 +236,17 @@ def test_open_transaction_ends_with_its_lock_and_its_memory(restored, keep_ttl):
     assert new.data_bytes == cluster().data_bytes < old.data_bytes
     written, committed = run(new, write, c.TransactionCommit(1))
     assert (written.created, committed.error) == (True, "conflict")
+
+
+def test_the_time_until_the_first_start_counts_unless_times_to_live_are_kept(restored):
+    machine, seed = restored(cluster(), 2_000)
+
+    assert seed.clock.real_ms("next boot", 0, SAVED_MS + 9_000) == machine.time_ms + 7_000
+    assert restored(cluster(), keep_ttl=True)[1].clock is None
+    assert restored(cluster(version=c.SkipTime.since - 1))[1].clock is None
+
+
+def test_correcting_a_clock_that_was_behind_at_the_restore_expires_nothing_early(restored):
+    machine, seed = restored(cluster(), -3_600_000)
+
+    assert seed.clock.real_ms("next boot", 0, SAVED_MS + 9_000) == machine.time_ms + 9_000

@@ -10,6 +10,7 @@ import pytest
 
 from raftcache.client import AsyncClient, Client, Compacted, Fenced, State
 from raftcache.client.recipes import Lock
+from raftcache.storage.clock_file import ClockRecord
 from tests.support.shell import BOUND_S, SMALL_LOG, cluster_in
 from tests.support.waiting import wait_until
 
@@ -132,3 +133,17 @@ def test_cluster_in_memory_is_saved_and_restored_to_disk(shell):
     (shell.folder / "cluster.yaml").write_text(ONE_NODE)
     restore(shell)
     assert shell("get", "greeting")[1] == "hello\n"
+
+
+def test_keys_age_until_the_first_start_and_only_that_up_reports_it(shell, monkeypatch):
+    def two_hours_ago(boot_id, boot_ms, wall_ms, stopped_ms):
+        return ClockRecord(boot_id, boot_ms - 7_201_000, wall_ms - 7_201_000, stopped_ms)
+
+    shell.document("set", "token", "secret", "--ttl", "1h")
+    shell.document("snapshot", "save", "saved")
+    monkeypatch.setattr("raftcache.storage.restore.ClockRecord", two_hours_ago)
+    assert shell.document("snapshot", "restore", "saved", "--wipe")["keys"] == 1
+
+    assert "skipped a gap of 2 h" in shell("up")[1]
+    assert shell("keys")[1] == ""
+    assert shell.document("up")["clock_gap_ms"] == 0

@@ -15,8 +15,9 @@ from raftcache.common.formats.inspect_replies import (
     SlowRequest,
     Usage,
 )
+from raftcache.common.text.durations import in_largest_unit
 from raftcache.common.text.program import PROGRAM
-from raftcache.monitoring.inspection.queue_table import QueueRow, in_largest_unit
+from raftcache.monitoring.inspection.queue_table import QueueRow
 from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Memory, Queues, Slow
 
 from ....display import counted, describe_collection, shell_word

@@ -120,7 +120,8 @@ def test_a_gateway_has_as_long_to_stop_as_on_one_host():
 def test_a_draining_gateway_keeps_its_nodes_and_its_lua_processes():
     unit = FILES["systemd"]["raftcache-gateway.service"].splitlines()
 
-    assert {"KillMode=mixed", "After=network-online.target raftcache.service"} <= set(unit)
+    assert "KillMode=mixed" in unit
+    assert "After=network-online.target time-sync.target raftcache.service" in unit
     assert set(SERVICES["gateway"]["depends_on"]) == {"keys", "n1", "n2"}
 
 
@@ -189,3 +190,9 @@ def test_compose_creates_the_files_with_which_its_gateway_is_healthy(programs, t
     ):
         program = SERVICES["gateway"]["healthcheck"]["test"][-1]
         run([sys.executable, "-c", program.replace(":9080", f":{gateway.port}")])
+
+
+def test_every_service_starts_after_the_clock_is_set():
+    units = [text for name, text in FILES["systemd"].items() if name.endswith(".service")]
+
+    assert {"After=network-online.target time-sync.target" in text for text in units} == {True}

@@ -211,7 +211,7 @@ def test_a_step_of_all_wall_clocks_within_a_boot_changes_no_age(reboots, step_ms
     cache = Cache()
     for name in cache.cluster.names:
         cache.cluster.step_wall_clock(name, step_ms)
-    cache.cluster.run_ms(400 if reboots else 0)
+    cache.cluster.run_ms(400 if reboots or step_ms < 0 else 0)
 
     cache.kill(power=reboots)
     cache.start_after(5_000)
@@ -282,3 +282,20 @@ def test_an_idle_cluster_writes_nothing():
     cache.cluster.run_ms(3_000)
 
     assert [host.contents() for host in cache.cluster.hosts.values()] == before
+
+
+@pytest.mark.parametrize("gap", [reboot, sleep])
+@pytest.mark.parametrize("is_key_due", [False, True])
+def test_a_leader_logs_and_reports_the_length_of_a_gap(gap, is_key_due, caplog):
+    caplog.set_level("INFO", "raftcache.node")
+    cache = Cache()
+    if not is_key_due:
+        assert cache.ask("delete", key=b"token")["ok"]
+    assert cache.ask("status", cache.leader)["clock_gap"] is None
+
+    gap(cache)
+    cache.check_real_age()
+
+    reported = cache.ask("status", cache.cluster.leader())["clock_gap"]
+    assert reported["length_ms"] == pytest.approx(HOUR_MS, abs=3_000)
+    assert caplog.text.count("skipped a gap of") == 1
