@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 from typing import IO, NamedTuple, TypeAlias
 
-from tests.support.changes import GitError, describe, find_changes, mirroring_tests
+from tests.support.changes import GitError, describe, find_changes, importing_tests, mirroring_tests
 
 ROOT = Path(__file__).resolve().parent.parent
 BIN = Path(sys.executable).parent
@@ -95,7 +95,7 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
         prog="bin/test",
         description="Check formatting, lint, types and import layers, and run the tests.\n"
         "Without options it runs the tests of features, completeness and Raft (about two\n"
-        "minutes), plus the tests that mirror the files that differ from the upstream branch.",
+        "minutes), plus the tests that mirror or import the files that differ from upstream.",
         epilog="Anything else is passed on to pytest, which then runs alone:\n"
         "  bin/test tests/raftcache/raft -k election",
         formatter_class=argparse.RawDescriptionHelpFormatter,
@@ -163,12 +163,12 @@ def find_mirrors(mode: str) -> list[str]:
     except GitError as error:
         say(f"No tests were selected by changes: {error}")
         return []
-    tests = mirroring_tests(ROOT, files)
+    tests = mirroring_tests(ROOT, files) | importing_tests(ROOT, files)
     if not tests:
         say(f"No tests were selected by changes: no file differs from {base}")
         return []
     verb = "Added" if mode == "default" else "Left to plain bin/test"
-    say(f"{verb}, because they mirror files that differ from {base}:")
+    say(f"{verb}, because they mirror or import files that differ from {base}:")
     for line in describe(ROOT, tests):
         say(f"  {line}")
     return sorted(str(test.relative_to(ROOT)) for test in tests)

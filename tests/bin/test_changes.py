@@ -1,4 +1,4 @@
-"""Which files count as changed, and which tests mirror them."""
+"""Which files count as changed, and which tests mirror or import them."""
 
 import os
 import subprocess
@@ -11,6 +11,7 @@ from tests.support.changes import (
     GitError,
     describe,
     find_changes,
+    importing_tests,
     mirroring_tests,
 )
 from tests.support.paths import ROOT
@@ -125,6 +126,29 @@ def test_a_file_is_mirrored_by_its_folder_and_its_name(tmp_path, file, expected)
     found = mirroring_tests(tmp_path, [PurePosixPath(file)])
 
     assert {test.stem.removeprefix("test_") for test in found} == {"tidy", *expected}
+
+
+@pytest.mark.parametrize(
+    ("file", "source", "is_selected"),
+    [
+        ("app/log.py", "import os, app.log as other", True),
+        ("app/log.py", "from app.log import Log", True),
+        ("app/log.py", "def test():\n from app import (\n other,\n log)", True),
+        ("app/log.py", "from app.log import (", True),
+        ("app/__init__.py", "from app import Log", True),
+        ("tests/node/log.py", "from . import log", True),
+        ("tests/log.py", "from ..log import Log", True),
+        ("tests/log.py", "from .log import Log", False),
+        ("app/log.py", "import app.logs  # import app.log", False),
+        ("app/log.md", "import app.log", False),
+    ],
+)
+def test_a_module_selects_the_tests_that_import_it(tmp_path, file, source, is_selected):
+    test = tmp_path / "tests/node/test_a.py"
+    test.parent.mkdir(parents=True)
+    test.write_text(source)
+
+    assert (test in importing_tests(tmp_path, [PurePosixPath(file)])) == is_selected
 
 
 def test_a_whole_folder_is_named_in_one_line(tmp_path):

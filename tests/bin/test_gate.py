@@ -356,3 +356,9 @@ def test_ci_installs_its_python_once_and_also_runs_without_that_python(tmp_path)
     assert "using the host's Python" in failed.stderr
     python = str(tmp_path / "cache/raftcache-ci-python/bin/python")
     assert installed.stdout.splitlines() == reused.stdout.splitlines() == [python] * 2
+
+
+def test_the_default_run_has_the_tests_that_import_a_changed_module(run_gate):
+    _, added = run_gate([], Changes("main", [PurePosixPath("tests/support/changes.py")]))
+
+    assert "tests/bin/test_gate.py" in added

@@ -1,5 +1,6 @@
-"""Finds the files that differ from the upstream branch, and the tests that mirror them."""
+"""Finds the files that differ from upstream, and the tests that mirror or import them."""
 
+import ast
 import os
 import subprocess
 from collections.abc import Iterable
@@ -54,6 +55,13 @@ def mirroring_tests(root: Path, files: Iterable[PurePosixPath]) -> set[Path]:
     return found & all_tests
 
 
+def importing_tests(root: Path, files: Iterable[PurePosixPath]) -> set[Path]:
+    """Return the test files that import one of these files directly."""
+    paths = (file.with_suffix("") for file in files if file.suffix == ".py")
+    modules = {".".join(path.parts).removesuffix(".__init__") for path in paths}
+    return {test for test in _tests_below(root / "tests") if _imports_any(root, test, modules)}
+
+
 def describe(root: Path, tests: set[Path]) -> list[str]:
     """Name these test files; all test files of a folder get one line."""
     lines = []
@@ -64,6 +72,29 @@ def describe(root: Path, tests: set[Path]) -> list[str]:
         else:
             lines += [str(file.relative_to(root)) for file in files if file in tests]
     return lines
+
+
+def _imports_any(root: Path, test: Path, modules: set[str]) -> bool:
+    source = test.read_bytes()
+    if not any(module.rpartition(".")[2].encode() in source for module in modules):
+        return False  # Parsing all tests would take seconds.
+    try:
+        nodes = ast.walk(ast.parse(source))
+    except SyntaxError:
+        return True  # pytest reports it.
+    parts = test.relative_to(root).parts
+    return any(name in modules for node in nodes for name in _imported_names(node, parts))
+
+
+def _imported_names(node: ast.AST, importer: tuple[str, ...]) -> list[str]:
+    """Return the absolute names in an import statement of the file with the path ``importer``."""
+    if isinstance(node, ast.Import):
+        return [alias.name for alias in node.names]
+    if isinstance(node, ast.ImportFrom):
+        package = importer[: -node.level] if node.level else ()
+        module = ".".join(filter(None, (*package, node.module)))
+        return [module, *(f"{module}.{alias.name}" for alias in node.names)]
+    return []
 
 
 def _mirroring_names(tests: Path, file: PurePosixPath) -> set[str]:
