@@ -135,6 +135,20 @@ def test_a_client_acknowledges_with_quit(cluster, worker):
     wait_until(lambda: not held_keys(cluster))
 
 
+def test_a_client_acknowledges_while_the_delivery_is_being_recorded(cluster):
+    cluster.delay(lambda request: any(each["op"] == "expire" for each in operations_in(request)))
+    worker = take_job(cluster)
+    cluster.await_delayed()
+    assert worker.ask("QUIT") == OK
+    assert worker.socket.recv(1) == b""
+    cluster.settle()
+
+    cluster.recover()
+
+    wait_until(lambda: not held_keys(cluster))
+    assert "jobs" not in cluster.names
+
+
 def test_a_pop_is_acknowledged_at_the_time_limit(cluster, worker):
     cluster.advance(0.9 * KEEP_SECONDS)
     assert held_keys(cluster)
