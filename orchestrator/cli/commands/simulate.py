@@ -89,11 +89,12 @@ def run_simulate(call: CommandCall) -> int:
     faults), frequent_faults, no_faults, snapshots (fewer faults, many snapshots), reconfiguration
     (membership and leadership changes), points (only crashes at chosen steps), and read_lease
     (elections during read leases). These profiles test times to live: real_time (reboots and wrong
-    clocks), and sleep (suspended hosts beside other faults). These profiles inject one group of
-    faults each: process, link, leader, disk, directory, member and operator. These profiles test
-    limits: small_limits, full_cache, reserves (locks and workers in a full cache), overload (too
-    many clients), and bounded (heavy writes, a finite disk). These profiles choose what clients
-    use: sessions, watch, admin_writes (compactions and reports of backups), edits (appends, copies,
+    clocks), and sleep (suspended hosts beside other faults). These profiles add permanent learners:
+    learners, learners_read_lease and learners_real_time. These profiles inject one group of faults
+    each: process, link, leader, disk, directory, member and operator. These profiles test limits:
+    small_limits, full_cache, reserves (locks and workers in a full cache), overload (too many
+    clients), and bounded (heavy writes, a finite disk). These profiles choose what clients use:
+    sessions, watch, admin_writes (compactions and reports of backups), edits (appends, copies,
     groups and WATCH tokens), jobs (a work queue), collections (with tiny pages), consumer_groups,
     scripts (write barriers and flushes), and transactions (large transactions). Exit codes: 0 all
     guarantees held; 1 a guarantee was violated; 64 usage; 130 interrupted.

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
+import msgspec
+
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET, OpenedState
 from raftcache.protocol.join import is_join_frame
 from raftcache.raft.configuration import Member, bootstrap_configuration
@@ -69,8 +71,15 @@ class SimulatedCluster:
         self._detection = Random(f"{seed}/detection")
         self._bounds = Bounds(profile.sizing()) if profile.disk_share else None
         self._retired: set[str] = set()
-        numbers = range(1, profile.nodes + 1)
-        configuration = bootstrap_configuration(tuple(map(member_at, numbers)))
+        numbers = range(1, profile.nodes + profile.learners + 1)
+        members = tuple(map(member_at, numbers))
+        self.learners = [member.node_id for member in members[profile.nodes :]]
+        """The names of the permanent learners."""
+        configuration = msgspec.structs.replace(
+            bootstrap_configuration(members),
+            voters=tuple(sorted(member.server_id for member in members[: profile.nodes])),
+            learners=tuple(sorted(member.server_id for member in members[profile.nodes :])),
+        )
         self.checks = Checks(configuration, self.scheduler, profile)
         self.hosts: dict[str, SimulatedHost] = {}
         for number in numbers:
@@ -83,6 +92,11 @@ class SimulatedCluster:
     def names(self) -> list[str]:
         """The names of all nodes that were not retired, sorted."""
         return sorted(self.hosts.keys() - self._retired)
+
+    @property
+    def voters(self) -> list[str]:
+        """The same without the permanent learners."""
+        return [name for name in self.names if name not in self.learners]
 
     @property
     def running(self) -> list[Process]:

@@ -28,7 +28,7 @@ def write_simulation_report(
             ("unknown outcome", f"{unknown:,}"),
             ("virtual time", f"{ended_ms / 1_000:.1f} s"),
         ],
-        nodes=list(cluster.hosts)[: cluster.profile.nodes],
+        nodes=list(cluster.hosts)[: cluster.profile.nodes + cluster.profile.learners],
         began_ms=0.0,
         ended_ms=ended_ms,
         operations=operations,

@@ -14,6 +14,8 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The settings of a run. Times are in microseconds, probabilities in thousandths."""
 
     nodes: int = 3
+    learners: int = 0
+    """How many further nodes are learners, and are never promoted."""
     tick_ms: int = 10
     heartbeat_ticks: int = 5
     election_ticks_min: int = 15

@@ -12,7 +12,15 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from .aliases import alias_of, name_of
-from .nemesis.all_faults import ADMIN_WRITES, COMPANIONS, GENERAL, GROUPS, LEASE_FAULTS, TIME_FAULTS
+from .nemesis.all_faults import (
+    ADMIN_WRITES,
+    COMPANIONS,
+    GENERAL,
+    GROUPS,
+    LEARNER_FAULTS,
+    LEASE_FAULTS,
+    TIME_FAULTS,
+)
 from .nemesis.crash_points import NEEDS, POINTS
 from .profile import Profile
 from .workload.requests import PLAIN_KEYS, SESSION_KEYS
@@ -262,6 +270,17 @@ draw_bounded = _variant(
 """A full cache on a finite disk, whose clients write faster than snapshots are written."""
 
 
+def _with_learners(base: str, kinds: tuple[str, ...], **fields: Any) -> Draw:
+    """Draw from the group ``base``, add permanent learners, and make these faults frequent."""
+    return _variant(
+        lambda random: PROFILES[base](random),  # noqa: PLW0108 - PROFILES is defined later
+        learners=one_of(1, 1, 2),
+        durability="fsync",
+        faults=lambda _, profile: (*profile.faults, *kinds * (1 + len(profile.faults) // 4)),
+        **fields,
+    )
+
+
 PROFILES: Final[dict[str, Draw]] = {
     "swarm": draw_swarm,
     "frequent_faults": draw_frequent_faults,
@@ -400,6 +419,13 @@ PROFILES: Final[dict[str, Draw]] = {
     "sleep": _variant(
         draw_sessions,
         faults=lambda _, profile: (*profile.faults, *("sleep_all",) * len(profile.faults)),
+    ),
+    "learners": _with_learners("sessions", tuple(LEARNER_FAULTS), watchers=1, mix=_MIXES[3]),
+    "learners_read_lease": _with_learners(
+        "read_lease", tuple(LEARNER_FAULTS), away_us=(10_000, 1_000_000)
+    ),
+    "learners_real_time": _with_learners(
+        "real_time", ("learner_outage", "shut_down_all"), sessions=1
     ),
     "overload": draw_overload,
     "bounded": draw_bounded,

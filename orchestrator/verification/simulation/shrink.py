@@ -63,6 +63,7 @@ class Shrunk:
         for change in _UNIMPORTANT:
             self._try(change)
         self._try_first("clients", [1, 2, 4])
+        self._try_first("learners", [0, 1])
         self._try_first("nodes", [1, 2, 3, 4])
         for operation in sorted(set(self.outcome.profile.mix)):
             rest = [other for other in self.outcome.profile.mix if other != operation]

@@ -46,9 +46,11 @@ class TimeChecks:
         self._last = _Moment(0, 0, 0, [], is_known_to_all=False)
 
     def is_known_to_all(self, processes: list[Process]) -> bool:
-        """Return whether all nodes run, and have learned the time from a leader."""
+        """Return whether all voters run, and all running nodes have learned the time."""
         origins = [process.server.maintenance.real_time.origin_ms for process in processes]
-        return len(origins) == self._profile.nodes and None not in origins
+        states = (process.server.raft.state for process in processes)
+        voters = sum(state.server_id not in state.configuration.learners for state in states)
+        return voters == self._profile.nodes and None not in origins
 
     def on_leader(self, process: Process, processes: Callable[[], list[Process]]) -> None:
         """Check a leader after its turn."""

@@ -6,6 +6,7 @@ from typing import Final
 from ..world.network import isolated
 from . import disk_faults as disk
 from . import leader_faults as leader
+from . import learner_faults as learner
 from . import link_faults as link
 from . import membership_faults as member
 from . import process_faults as process
@@ -85,9 +86,13 @@ TIME_FAULTS: Final = {
     "shut_down_all": Kind(time.shut_down_all, "kill all nodes for a long time"),
     "step_wall_clocks": Kind(time.step_wall_clocks, "set the wall clocks of all hosts"),
 }
+LEARNER_FAULTS: Final = {
+    "learner_outage": Kind(learner.learner_outage, "kill the learner {}"),
+    "isolate_with_learners": Kind(learner.isolate_with_learners, "isolate {} with the learners"),
+}
 GENERAL: Final = {name: kind for group in GROUPS.values() for name, kind in group.items()}
 """The kinds that are drawn with and without read leases."""
-KINDS: Final = {**GENERAL, **LEASE_FAULTS, **ADMIN_WRITES, **TIME_FAULTS}
+KINDS: Final = {**GENERAL, **LEASE_FAULTS, **ADMIN_WRITES, **TIME_FAULTS, **LEARNER_FAULTS}
 COMPANIONS: Final = {"restore_old_directory": ("lose_state", "lose_state")}
 """Other faults that some kinds need to have an effect."""
 

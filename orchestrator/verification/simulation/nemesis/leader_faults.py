@@ -145,7 +145,7 @@ class _DeposedLeader:
 def depose_leader(faults: FaultInjector, random: Random) -> bool:
     """Cut a leader off with entries of its own, and let it return when another one has led."""
     leader = faults.cluster.leader()
-    if leader is None or len(faults.cluster.names) < 3 or faults.cluster.process(leader).paused:
+    if leader is None or len(faults.cluster.voters) < 3 or faults.cluster.process(leader).paused:
         return False
     _DeposedLeader(faults, random, faults.cluster.process(leader)).begin()
     return True

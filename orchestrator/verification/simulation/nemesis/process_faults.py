@@ -46,8 +46,9 @@ def kill_all(faults: FaultInjector, random: Random) -> bool:
 
 def kill_majority(faults: FaultInjector, random: Random) -> bool:
     """Kill just enough nodes to leave no quorum."""
-    names = [process.name for process in faults.cluster.running]
-    majority = len(faults.cluster.names) // 2 + 1
+    voters = faults.cluster.voters
+    names = [process.name for process in faults.cluster.running if process.name in voters]
+    majority = len(voters) // 2 + 1
     victims = random.sample(names, min(majority, len(names)))
     with_power = random.random() < 0.5
     for name in victims:

@@ -15,12 +15,21 @@ def sleep_all(faults: FaultInjector, random: Random) -> None:
 
 
 def shut_down_all(faults: FaultInjector, random: Random) -> None:
-    """Kill or reboot all nodes for a long time. One host may return with its wall clock ahead."""
+    """Kill or reboot all nodes for a long time.
+
+    The learners and one of three or more voters may return with their wall clocks ahead.
+    """
     cluster = faults.cluster
+    # No message outlasts such an outage, so the nodes stay down until all are lost.
+    lost_us = cluster.scheduler.now_us + cluster.profile.delay_us[1] + 2 * cluster.profile.late_us
+    for name in cluster.names:
+        faults.away_until_us[name] = max(lost_us, faults.away_until_us.get(name, 0))
     kill_all(faults, random)
     sleep_all(faults, random)
-    if len(cluster.names) > 2 and random.random() < 0.5:
-        cluster.step_wall_clock(cluster.names[0], random.choice(STEPS_MS))
+    minority = cluster.voters[:1] if len(cluster.voters) > 2 else []
+    if random.random() < 0.5:
+        for name in minority + cluster.learners:
+            cluster.step_wall_clock(name, random.choice(STEPS_MS))
 
 
 def step_wall_clocks(faults: FaultInjector, random: Random) -> bool:

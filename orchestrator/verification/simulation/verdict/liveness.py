@@ -9,10 +9,12 @@ running member must report the true leader, and be ready.
 from random import Random
 
 from raftcache.common.text.names import name_of
+from raftcache.node.maintenance.clock_gap import DISAGREEMENT_WAIT_MS
 from raftcache.status import Leader
 
 from ..cluster import SimulatedCluster, is_quiet
 from ..nemesis.injector import FaultInjector
+from ..nemesis.time_faults import shut_down_all
 from ..world.calls import SimulatedCall
 from ..world.network import isolated
 from ..world.process import Process
@@ -39,6 +41,8 @@ def heal_cluster(faults: FaultInjector) -> None:
         within_ms=STOPS_MS,
     )
     random = Random(f"{cluster.seed}/peace")
+    if cluster.learners and cluster.profile.checks_outages:
+        _end_with_outage(faults, random)
     left_out = _draw_left_out(cluster, random)
     for name in left_out:
         keeps = cluster.profile.durability != "memory"
@@ -86,18 +90,26 @@ def _readiness_problems(cluster: SimulatedCluster) -> list[str]:
     return problems
 
 
+def _end_with_outage(faults: FaultInjector, random: Random) -> None:
+    """Shut all nodes down, so that the healed majority must measure a gap without the learners."""
+    pause_us = faults.cluster.profile.fault_pause_us[0]
+    faults.cluster.scheduler.run_us(pause_us)
+    shut_down_all(faults, random)
+    faults.cluster.scheduler.run_us(pause_us)
+
+
 def _has_failed(process: Process) -> bool:
     return process.storage is not None and process.storage.failure is not None
 
 
 def _draw_left_out(cluster: SimulatedCluster, random: Random) -> list[str]:
-    """Draw a minority that stays down at first; none if the members have changed."""
-    names = list(cluster.names)
+    """Draw a minority that stays down at first, with all learners; none if members have changed."""
+    names = cluster.voters
     random.shuffle(names)
-    whole = list(map(name_of, cluster.checks.configuration.voters)) == cluster.names
+    whole = list(map(name_of, cluster.checks.configuration.voters)) == cluster.voters
     if random.random() < 0.5 or not whole or cluster.members_changed:
-        return []
-    return sorted(names[len(names) // 2 + 1 :])
+        return [] if cluster.members_changed else cluster.learners
+    return sorted(names[len(names) // 2 + 1 :] + cluster.learners)
 
 
 def _start(faults: FaultInjector, name: str) -> None:
@@ -122,7 +134,7 @@ def _expect_progress(cluster: SimulatedCluster, left_out: list[str]) -> None:
     """Send writes to all nodes until one succeeds."""
     profile = cluster.profile
     timeout_ms = profile.election_ticks_max * profile.tick_ms
-    within_ms = TIMEOUTS_MAX * timeout_ms
+    within_ms = TIMEOUTS_MAX * timeout_ms + (DISAGREEMENT_WAIT_MS if profile.checks_outages else 0)
     end_ms = cluster.scheduler.now_ms + within_ms
     last_ms = cluster.scheduler.now_ms + SNAPSHOTS_MAX * within_ms
     names = [name for name in cluster.names if name not in left_out]

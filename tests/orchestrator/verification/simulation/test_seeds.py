@@ -6,7 +6,11 @@ import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from orchestrator.verification.simulation.nemesis.all_faults import COMPANIONS, KINDS
+from orchestrator.verification.simulation.nemesis.all_faults import (
+    COMPANIONS,
+    KINDS,
+    LEARNER_FAULTS,
+)
 from orchestrator.verification.simulation.nemesis.crash_points import NEEDS, POINTS
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.profiles import PROFILES, draw_profile
@@ -22,12 +26,21 @@ from tests.support.effort import scaled, thinned
 from .helpers import run_and_check
 
 SHORTER = RunOptions(changes={"events": 2_000})
+WITH_LEARNERS = ("learners", "learners_read_lease", "learners_real_time")
 TESTED_ELSEWHERE = {"swarm", "no_faults", "watch", "overload", "bounded", "consumer_groups"}
 
 
 @pytest.mark.parametrize("seed", range(1, 1 + scaled(60)))
 def test_invariants_hold_for_the_fixed_seeds(seed: int) -> None:
     run_and_check(seed, SHORTER)
+
+
+@pytest.mark.slow
+@pytest.mark.feature("learners")
+@pytest.mark.parametrize("name", WITH_LEARNERS)
+@pytest.mark.parametrize("seed", range(1, 1 + scaled(4)))
+def test_invariants_hold_with_permanent_learners(name: str, seed: int) -> None:
+    run_and_check(seed, RunOptions(profile=name, changes=SHORTER.changes))
 
 
 @pytest.mark.slow
@@ -74,6 +87,7 @@ def test_invariants_hold_under_each_single_fault_kind(kind: str) -> None:
         "faults": [kind, *COMPANIONS.get(kind, ())],
         "fault_pause_us": [50_000, 300_000],
         "snapshot_log_bytes": 700,
+        "learners": int(kind in LEARNER_FAULTS),
         "loss": 10,
         "reorder": 20,
     }
@@ -85,7 +99,7 @@ def test_invariants_hold_under_each_single_fault_kind(kind: str) -> None:
 
 def test_drawn_profiles_cover_all_faults_crash_points_and_sizes() -> None:
     profiles = [draw_profile(seed) for seed in range(400)]
-    profiles += [draw_profile(1, name) for name in ("admin_writes", "real_time")]
+    profiles += [draw_profile(1, name) for name in ("admin_writes", "real_time", "learners")]
 
     assert {kind for profile in profiles for kind in profile.faults} == set(KINDS)
     assert {point for profile in profiles for point in profile.points} == set(POINTS)
@@ -118,7 +132,7 @@ def test_profiles_draw_no_faults_beyond_their_durability() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", sorted(set(PROFILES) - TESTED_ELSEWHERE))
+@pytest.mark.parametrize("name", sorted(set(PROFILES) - TESTED_ELSEWHERE - set(WITH_LEARNERS)))
 def test_invariants_hold_in_each_profile(name: str) -> None:
     outcome = run_and_check(2, RunOptions(profile=name, changes={"events": 1_000}))
 
