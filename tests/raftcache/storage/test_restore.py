@@ -7,7 +7,11 @@ import pytest
 
 from raftcache.errors import StorageError
 from raftcache.limits import SESSION_NUMBER_MAX
+from raftcache.node.join import procedure
+from raftcache.node.startup import DataDirectory
+from raftcache.protocol.join import JoinAnswer
 from raftcache.storage import restore
+from raftcache.storage.clock_file import ClockFile
 from raftcache.storage.files import OS_FILES
 from raftcache.storage.restore import (
     BASE_REVISION_MAX,
@@ -250,3 +254,16 @@ def test_correcting_a_clock_that_was_behind_at_the_restore_expires_nothing_early
     machine, seed = restored(cluster(), -3_600_000)
 
     assert seed.clock.real_ms("next boot", 0, SAVED_MS + 9_000) == machine.time_ms + 9_000
+
+
+@pytest.mark.parametrize("keep_ttl", [False, True])
+def test_a_standalone_node_stores_the_clock_of_its_restore(restored, tmp_path, keep_ttl):
+    _, seed = restored(cluster(), keep_ttl=keep_ttl)
+    folder = str(tmp_path / "state")
+    home = DataDirectory(OS_FILES, folder, CLUSTER_ID, "n1", None, "fsync", 2**20, "boot")
+    created = JoinAnswer(CLUSTER_ID, "n1#0", "n1", "", 1, "granted", configuration=CONFIGURATION)
+
+    opened = procedure._restore(home, created, seed)
+    opened.wal.close(clean=True)
+
+    assert ClockFile(OS_FILES, folder, opened.recovered.identity).read() == seed.clock
