@@ -8,6 +8,7 @@ import pytest
 from raftcache.client import change_waits, shared_polls
 from raftcache.client.connections.blocking import worker
 from raftcache.client.connections.shared import descriptors
+from raftcache.client.connections.shared.threads import start
 from raftcache.client.requests.steps import Changed
 from raftcache.node.requests import watches
 from tests.support.clients import connected
@@ -157,3 +158,18 @@ def test_wait_needs_no_new_thread(client, store, wait_for, monkeypatch):
     assert client.finish(wait).key == b"k"
     assert client.queue("empty").get(timeout=0.05) is None
     monkeypatch.undo()
+
+
+def test_no_lock_is_granted_while_no_thread_can_renew_its_session(client, monkeypatch):
+    def refuse_renewals(function, name):
+        if name == "raftcache-session":
+            raise RuntimeError("can't create new thread at interpreter shutdown")
+        return start(function, name)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(worker, "start", refuse_renewals)
+        for _ in range(2):
+            with pytest.raises(RuntimeError, match="new thread"):
+                client.lock("lock").acquire(0)
+
+    assert client.lock("lock").acquire(0)

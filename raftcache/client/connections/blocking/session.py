@@ -18,6 +18,7 @@ from raftcache.client.connections.shared.session_renewal import renew
 from raftcache.client.connections.shared.threads import allocate_lock, sleep, start
 from raftcache.client.connections.shared.transport import Transport, run_blocking
 from raftcache.client.requests import maps
+from raftcache.client.requests.interruptions import raise_if_interruption
 from raftcache.client.requests.listeners import Notifications, logger
 from raftcache.client.requests.sessions import AllocatedNumbers, Listener, Session, State
 from raftcache.errors import RequestError
@@ -81,7 +82,12 @@ class BlockingSessionManager(SessionManager):
 
     def _use(self, session: Session) -> None:
         self.current = session
-        self._notify()
+        try:
+            self._notify()
+        except RuntimeError as error:  # Python 3.12.0 to 3.12.2 start no thread at exit.
+            raise_if_interruption(error)
+            self.current = None  # A retry must not get a lock that nothing renews.
+            raise
 
     def _notify(self) -> None:
         """Check the session at once, because another thread has learned that it has changed."""
