@@ -59,6 +59,7 @@ class FaultFile:
         contents = _Contents(
             run_id=self._run_id,
             rules={name: rules_for(links, name) for name in faults.nodes},
+            disks=faults.disk_rules(),
             faults=faults,
             changed_ms=self.changed_ms,
         )

@@ -18,9 +18,10 @@ from raftcache.monitoring.health.diagnosis import Obstacle
 from raftcache.monitoring.health.links import cuts_between, reachable_peers
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
-from ...admin.faults import NEW_NODES, LinkFault
+from ...admin.faults import NEW_NODES, FaultList, LinkFault
 from ...admin.links import LinkState, cuts_around, parse_groups
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
+from ...admin.observe.probe import Reply
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import Candidates, resolve, split_selectors
 from ...errors import TryAgain, UsageError
@@ -67,6 +68,7 @@ class HealResult(msgspec.Struct, frozen=True, kw_only=True):
     """The effects that have ended."""
     left: LinkState
     """The effects of the faults that are left."""
+    change: RuleChange
     view: ClusterView
     ready: bool
     """Whether all running nodes have caught up with the leader."""
@@ -80,7 +82,10 @@ class Network(msgspec.Struct, frozen=True, kw_only=True):
 
     view: ClusterView
     candidates: Candidates
+    faults: FaultList
     links: LinkState
+    replies: dict[str, Reply]
+    """The reply of each running node to ``fault_list``."""
     frames: Counter[str]
     """Number of dropped, delayed, duplicated and reordered messages, summed over all nodes."""
     unreached: dict[str, str]
@@ -166,10 +171,17 @@ def read_links(paths: Paths, selectors: Sequence[str] = ()) -> Network:
     return Network(
         view=view,
         candidates=view.candidates(state),
+        faults=faults,
         links=faults.link_state(),
+        replies=replies,
         frames=frames,
         unreached={node.name: node.state for node in view.nodes if node.name not in replies},
     )
+
+
+def list_faults(paths: Paths) -> list[str]:
+    """Describe the faults of links and disks, a line for each."""
+    return read_links(paths).faults.describe()
 
 
 def inject(paths: Paths, plan: LinkPlan, *, wait: bool = True, fault_id: str = "") -> LinkChange:
@@ -215,14 +227,14 @@ def inject(paths: Paths, plan: LinkPlan, *, wait: bool = True, fault_id: str = "
 
 
 def undo(paths: Paths, fault_id: str) -> HealResult:
-    """End one fault. The links are then as the other faults demand."""
+    """End one fault. The links and disks are then as the other faults demand."""
     began = time.monotonic()
     change = change_rules(paths, lambda faults: faults.without(fault_id))
     return _await_recovery(paths, change, began, wait=True)
 
 
 def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealResult:
-    """Remove the faults of all links, or of the links of some nodes.
+    """Remove the faults of links and disks, of all nodes or of some.
 
     With ``wait``, this waits for a short time until all running nodes have caught up.
 
@@ -258,6 +270,7 @@ def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: boo
             tuple(fault for fault in before.faults if fault not in after.faults),
         ),
         left=after,
+        change=change,
         view=view,
         ready=is_settled and obstacle is None,
         obstacle=obstacle,

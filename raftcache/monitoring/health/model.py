@@ -30,6 +30,8 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
     alarms: tuple[str, ...]
     client_faults: str
     """The injected faults between the node and its clients, in words; empty if there are none."""
+    disk_fault: str = ""
+    """The injected fault of its disk, in words; empty if there is none."""
 
     @property
     def word(self) -> str:

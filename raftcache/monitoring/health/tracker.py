@@ -30,6 +30,7 @@ DECISIVE: Final = {
         "voters",
         "voters_outgoing",
         "faults",
+        "disk_fault",
     ),
     "status": ("pid", "term", "role", "caught_up", "requests_wait_for", "alarms", "trusted_keys"),
 }

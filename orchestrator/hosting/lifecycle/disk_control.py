@@ -1,0 +1,97 @@
+"""Injects faults into the disks of nodes. They end like faults of links (:mod:`.link_control`)."""
+
+from collections.abc import Collection, Sequence
+from contextlib import closing
+
+import msgspec
+
+from raftcache.common.text.names import join_names
+from raftcache.common.text.program import PROGRAM
+from raftcache.protocol.fault_rules import DELAY_MS_MAX, DiskRule
+
+from ...admin.faults import DiskFault, FaultList
+from ...admin.observe.failover import Failover, await_new_leader
+from ...errors import BadConfiguration, TryAgain, UsageError
+from ..access import prober_of
+from ..folder.paths import Paths
+from ..folder.restart_advice import restart_of_nodes
+from ..folder.state import MEMORY, load_existing, update_state
+from .link_control import Network, read_links
+from .link_rules import change_rules
+
+
+class DiskChange(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of injecting a fault of disks."""
+
+    failover: Failover
+    """``failover.nodes`` have the fault. Only later writes make a leader notice it."""
+    faults: FaultList
+    unreached: dict[str, str]
+    """Nodes that have not confirmed the fault, with their states."""
+
+
+def require_disk_faults(paths: Paths, names: Collection[str] | None = None) -> None:
+    """Check that a fault would affect the disks of these nodes; None: of all nodes.
+
+    Raises:
+        BadConfiguration: faults are not allowed, or the nodes have no files or are too old.
+    """
+    network = read_links(paths)
+    _require_effect(paths, network, network.candidates.names if names is None else names)
+
+
+def _require_effect(paths: Paths, network: Network, names: Collection[str]) -> None:
+    state = load_existing(paths)
+    if state.durability == MEMORY:
+        raise BadConfiguration(
+            "a fault of disks has no effect with durability: memory; nothing was changed",
+            hint="use a cluster that stores its data on disk",
+        )
+    # Compatibility with 0.8.0: its nodes ignore the rules for disks. A node that is paused can't
+    # tell its release, so the other nodes stand in for it.
+    view = network.view
+    is_unknown = any(view.node(name).has_process for name in set(names) - set(view.statuses))
+    older = [name for name, reply in network.replies.items() if "disk" not in reply]
+    if older := [name for name in older if name in names or is_unknown]:
+        raise BadConfiguration(
+            f"the release on {join_names(older)} has no faults of disks; nothing was changed",
+            hint=f"upgrade the nodes:  {restart_of_nodes(state)}",
+        )
+
+
+def inject(
+    paths: Paths, selectors: Sequence[str], rule: DiskRule, *, wait: bool = True, fault_id: str = ""
+) -> DiskChange:
+    """Inject a fault; with ``wait``, wait for the end of an election that is in progress.
+
+    With a ``fault_id``, :func:`.link_control.undo` can end the fault.
+
+    Raises:
+        UsageError: the rule is invalid or does nothing, or there are no such nodes.
+        BadConfiguration: as for :func:`require_disk_faults`.
+        TryAgain: no node answers.
+    """
+    if not 0 <= rule.delay_ms <= DELAY_MS_MAX or rule == DiskRule():
+        raise UsageError(
+            "which fault? Delay the syncs by up to 1m, or make the disk full",
+            hint=f"{PROGRAM} disk leader --delay 200ms\n{PROGRAM} disk leader --full",
+        )
+    with update_state(paths, "disk") as state, closing(prober_of(paths, state)) as prober:
+        network = read_links(paths, selectors)
+        view = network.view
+        names = view.select(state, selectors)
+        _require_effect(paths, network, names)
+        if not network.replies:
+            raise TryAgain("no node answers; nothing was changed", hint=f"{PROGRAM} status")
+        state.saw_leader(view.leader, view.term)
+        fault = DiskFault(rule=rule, names=tuple(names), id=fault_id)
+        change = change_rules(paths, lambda faults: faults.with_disk_fault(fault))
+        failover = await_new_leader(
+            state, prober, before=view, lost=[], began_ms=change.at_ms, wait=wait
+        )
+    unreached = [name for name in names if name not in change.confirmed_ms]
+    return DiskChange(
+        failover=msgspec.structs.replace(failover, nodes=names),
+        faults=change.after,
+        unreached={name: view.node(name).state for name in unreached},
+    )
