@@ -57,6 +57,8 @@ class BaseNode:
     """How many frames of peers were ignored, by reason."""
     slow_clients: AbstractSet[bytes] = frozenset()
     """The routing ids of clients that have many replies left to read. Their reads wait."""
+    disk_fault: Callable[[], dict[str, Any]] = dict
+    """Returns the injected fault of the disk. It is only reported: no decision may depend on it."""
 
     def __post_init__(self) -> None:
         """Create what follows from the arguments."""

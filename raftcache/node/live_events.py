@@ -96,6 +96,7 @@ def _state_fields(node: NodeContext) -> dict[str, Any]:
         "election_ms": state.election_ticks * node.tick_ms,
         "election_timeout_ms": state.election_timeout_ticks * node.tick_ms,
         "faults": rules_in_force(node),
+        "disk_fault": node.disk_fault(),
     }
 
 

@@ -218,9 +218,9 @@ def open_directory(  # noqa: PLR0913 - each describes the node
                 boot_id=boot_id if durability == "os" else identity.boot_id,
                 clean=durability == "fsync",
             )
-            if opened != identity:
-                write_identity(files, directory, opened)
             with closed_on_error(files, at.handle):
+                if opened != identity:
+                    write_identity(files, directory, opened)
                 wal = Wal(
                     files,
                     directory,
@@ -416,7 +416,11 @@ def _make_first_segment(
     )
     frame, _ = encode_first_frame(header, encode_batches([begin]))
     segment = NextSegment(files, directory, segment=1, size=size)
-    handle = segment.publish(header, frame)
+    try:
+        handle = segment.publish(header, frame)
+    except OSError:
+        segment.discard()
+        raise
     files.close(handle)
 
 

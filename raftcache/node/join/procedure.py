@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftcache.common.system.parent_watch import ParentWatch
+from raftcache.node.full_disk import open_with_space
 from raftcache.node.interfaces import OpenedState
 from raftcache.node.monitoring.events import EventBridge
 from raftcache.node.settings_file import DiscoverySettings, Settings, node_info, tick_ms_of
@@ -96,7 +97,7 @@ def _join_one(
         if seed is not None:
             seed.close()
         if found.verdict == "granted":
-            return settings, start_incarnation(home, found)
+            return settings, _start(home, found, process.parent)
         assert found.configuration is not None, "a member always sends it"
         target = target._replace(known=(found.index, found.configuration), may_leave=True)
     joiner = Joiner(
@@ -110,7 +111,12 @@ def _join_one(
         return None
     if joiner.granted is None:
         raise _MembersGone
-    return settings, start_incarnation(home, joiner.granted)
+    return settings, _start(home, joiner.granted, process.parent)
+
+
+def _start(home: DataDirectory, granted: JoinAnswer, parent: ParentWatch) -> OpenedState:
+    """Begin the granted incarnation as soon as the disk has space for it."""
+    return open_with_space(lambda home: start_incarnation(home, granted), home, parent)
 
 
 def _discover(

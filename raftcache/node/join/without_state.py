@@ -178,5 +178,6 @@ class NodeWithoutState(BaseNode):
             durability=self.info.durability,
             trusted_keys=self.trusted_keys,
             alarms=[self._alarm] if self._alarm else [],
+            disk_fault=self.disk_fault(),
             dropped=dict(sorted(self.dropped.items())),
         )

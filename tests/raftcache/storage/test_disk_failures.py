@@ -244,7 +244,7 @@ def test_a_defect_in_the_writer_thread_is_a_failure_too() -> None:
 
 
 def test_writer_reports_when_the_disk_fills_and_frees_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftcache.storage.wal_writer._RETRY_SECONDS", 0.01)
+    monkeypatch.setattr("raftcache.storage.wal_writer.ROOM_SECONDS", 0.01)
     disk = ScriptedDisk(capacity_bytes=4096 * 3)
     changed = threading.Semaphore(0)
     writer = WalWriter(opened(disk), changed.release)
@@ -319,7 +319,7 @@ def test_data_dropped_by_a_full_disk_is_rewritten_before_sync_returns() -> None:
 def test_writer_reports_a_full_disk_and_resumes_when_space_returns(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("raftcache.storage.wal_writer._RETRY_SECONDS", 0.01)
+    monkeypatch.setattr("raftcache.storage.wal_writer.ROOM_SECONDS", 0.01)
     disk = ScriptedDisk()
     changed = threading.Semaphore(0)
     writer = WalWriter(opened(disk), changed.release)

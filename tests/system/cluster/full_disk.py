@@ -8,6 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from raftcache.storage.files import OS_FILES
+from tests.support.full_disk import check_full_disk
 from tests.support.shell import Shell
 from tests.support.waiting import wait_until
 
@@ -61,6 +63,8 @@ def main(folder: Path) -> None:
         ["mount", "-t", "tmpfs", "-o", "size=24m", "none", str(folder)],
         check=True,
     )
+    check_full_disk(OS_FILES, folder, lambda: fill(folder / "filler"))
+    (folder / "filler").unlink()
     shell = Shell(folder, YAML)
     try:
         assert shell("up")[0] == 0
