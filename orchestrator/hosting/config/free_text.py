@@ -6,8 +6,8 @@
 import re
 from collections.abc import Collection, Sequence
 
-_CUT = re.compile(r"""[ \t]#\S|[ \t]*,(?!\s*(?:["']?\w+["']? *:|[}#]))""")
-"""What ends an unquoted text too early: one space and a #word, or a comma before no setting."""
+_CUT = re.compile(r"""[ \t]#(?:\S| +\d)|[ \t]*,(?!\s*(?:["']?\w+["']? *:|[}#]))""")
+"""What cuts an unquoted text short: one space and #word or # 2, or a comma before no setting."""
 _COMPLETE = re.compile(r"""\s*(?:"(?:[^"\\]|\\.)*"|'(?:[^']|'')*'|[>|][+-]?)\s*(?:[,}#]|$)""")
 """A text in quotes, or the head of a block."""
 

@@ -23,7 +23,6 @@ from ...hosting.config.table import TREE
 from ...hosting.config.validation import (
     Check,
     Entry,
-    Rule,
     SpecReader,
     boolean,
     choice,
@@ -424,13 +423,6 @@ def _sizes(value: Scalar) -> tuple[int, int]:
     return low, high
 
 
-def _name(value: Scalar) -> str:
-    text = " ".join(value.text.split())
-    if not 1 <= len(text) <= NAME_CHARACTERS_MAX or not text.isprintable():
-        raise ValueError(f"expected 1 to {NAME_CHARACTERS_MAX} printable characters")
-    return text
-
-
 def _when(value: Scalar) -> bool:
     return bool(choice("ready")(value))
 
@@ -499,7 +491,7 @@ _CLUSTER = {name: TREE[name] for name in ("nodes", "raft", "storage")}
 """What a scenario may set for its cluster."""
 
 _TOP: dict[str, Entry] = {
-    "name": (Rule(_name, {}, is_free_text=True), ("name",)),
+    "name": (printable_text(1, NAME_CHARACTERS_MAX), ("name",)),
     "about": (printable_text(0, ABOUT_CHARACTERS_MAX), ("about",)),
     "seed": (integer(0, 2**32 - 1), ("seed",)),
     "duration": (quantity("1s", "1h"), ("duration_ms",)),

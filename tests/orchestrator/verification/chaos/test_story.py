@@ -49,6 +49,7 @@ STYLES = [
         "Step 1: it\N{RIGHT SINGLE QUOTATION MARK}s down",
         "Who leads now?",
         "Node #2 freezes",
+        "Node # 2 freezes",
         "#2 freezes",
         "*Look* here",
         "!Look",
@@ -71,7 +72,7 @@ def test_a_caption_is_read_in_full_or_quotes_are_advised(style, caption):
 
 
 def test_comments_and_other_mistakes_are_not_blamed_on_a_caption():
-    for comment in (b" # a comment", b"  #comment"):
+    for comment in (b" # a comment", b"  #comment", b"  # 2 nodes"):
         [step] = parse_scenario(b"steps:\n  - at: 1s\n    say: Look" + comment).steps
         assert step.caption == "Look"
 
@@ -83,6 +84,12 @@ def test_a_long_caption_is_refused_for_its_length():
     caption = "\N{RIGHT SINGLE QUOTATION MARK}" * 201
 
     assert "200 printable characters, not 201" in refusal(f"steps: [{{at: 1s, say: {caption}}}]")
+
+
+def test_a_name_may_have_a_composed_emoji():
+    name = "\N{WOMAN}\N{ZERO WIDTH JOINER}\N{PERSONAL COMPUTER} at work"
+
+    assert parse_scenario(f"name: {name}\nsteps: []".encode()).name == name
 
 
 def test_a_description_has_no_escape_characters():
