@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from raftcache.monitoring.health.links import cuts_between
-from raftcache.protocol.fault_rules import BANDWIDTH_MAX, FaultRule, kind_named
+from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DiskRule, FaultRule, kind_named
 from raftcache.settings import MIB
 
 from ...admin.links import parse_groups
@@ -67,6 +67,7 @@ from .scenario import (
 
 EFFECTS = ("drop", "delay", "jitter", "duplicate", "reorder", "bandwidth")
 """The settings of a `link` that describe its fault."""
+_EFFECTS_OF = {"link": EFFECTS, "disk": ("delay", "full")}
 FIRINGS_MAX = 1_000
 """The limit for all steps together. More executions suggest a mistake in `every`."""
 STEPS_MAX = 100
@@ -244,11 +245,13 @@ class _Reading(SpecReader):
         action = actions[0]
         selector = walk.values.pop(action, "")
         rule = _take_rule(walk.values)
+        disk = DiskRule(delay_ms=rule.delay_ms, full=walk.values.pop("full", False))
         step = Step(
             line=item.mark.line,
             action=action,
             selector=selector,
             rule=rule if action == "link" else None,
+            disk=disk if action == "disk" else None,
             **walk.values,
         )
         if selector:
@@ -264,8 +267,8 @@ class _Reading(SpecReader):
                 if f"{setting}_bytes" not in self.values and not self._is_played:
                     what = f"there is no {step.selector}; set `load.{setting}`"
                     self.problem(mark, f"{step.action}: {what}")
-            elif step.action == "damage" and self.spec.durability == "memory":
-                self.problem(mark, "damage: nodes have no files with `durability: memory`")
+            elif step.action in {"damage", "disk"} and self.spec.durability == "memory":
+                self.problem(mark, f"{step.action}: nodes have no files with `durability: memory`")
             elif problem := _selector_problem(step, names):
                 self.problem(mark, f"{step.action}: {problem}")
 
@@ -290,9 +293,9 @@ def _actions_of(item: Mapping) -> list[str]:
 def _misplaced_settings(action: str, marks: dict[str, Mark]) -> Iterator[Problem]:
     """Yield a problem for each setting that belongs to another action."""
     for name, (_, (field,)) in _ACTION_SETTINGS.items():
-        owner = {"direction": "isolate", "file": "damage", "how": "damage"}.get(name, "link")
-        if field in marks and action != owner:
-            what = f"{name}: is only allowed with `{owner}`, not with {action}"
+        owners = _OWNERS.get(name, ("link",))
+        if field in marks and action not in owners:
+            what = f"{name}: is only allowed with `{'` or `'.join(owners)}`, not with {action}"
             yield Problem(marks[field], what)
 
 
@@ -361,10 +364,10 @@ def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> Iterato
         yield Problem(item.mark, "this step has no time; add `at: 2s` or `every: 5s`")
     if actions and actions[0] in {*values, CAPTION_ONLY}:
         yield from _misplaced_settings(actions[0], marks)
-        is_harmless = not any(values.get(field) for field in EFFECTS)
-        if actions[0] == "link" and is_harmless and not walk.problems:
-            what = f"link: no fault given; add one of {', '.join(EFFECTS)}"
-            yield Problem(marks["link"], what)
+        effects = _EFFECTS_OF.get(actions[0])
+        if effects and not any(map(values.get, effects)) and not walk.problems:
+            what = f"{actions[0]}: no fault given; add one of {', '.join(effects)}"
+            yield Problem(marks[actions[0]], what)
     if actions and actions[0] not in REVERSIBLE_FAULTS and "for_ms" in values:
         allowed = ", ".join(REVERSIBLE_FAULTS)
         what = f"for: {actions[0]} can't be undone; `for` is allowed with {allowed}"
@@ -485,7 +488,17 @@ _ACTION_SETTINGS: dict[str, tuple[Check, tuple[str]]] = {
     "one_way": (boolean, ("one_way",)),
     "file": (choice(*DAMAGED_FILES), ("file",)),
     "how": (choice(*DAMAGE_KINDS), ("how",)),
+    "full": (boolean, ("full",)),
 }
+
+_OWNERS = {
+    "direction": ("isolate",),
+    "delay": ("link", "disk"),
+    "file": ("damage",),
+    "how": ("damage",),
+    "full": ("disk",),
+}
+"""The actions that take each setting. All other settings belong to `link`."""
 
 _CLUSTER = {name: TREE[name] for name in ("nodes", "raft", "storage")}
 """What a scenario may set for its cluster."""

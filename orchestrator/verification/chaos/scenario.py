@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from raftcache.common.text.program import PROGRAM_NAME
-from raftcache.protocol.fault_rules import FaultRule
+from raftcache.protocol.fault_rules import DiskRule, FaultRule
 
 from ...errors import BadConfiguration, UsageError
 from ...hosting.folder.paths import describe_non_file
@@ -21,14 +21,16 @@ DAMAGED_FILES = ("log", "snapshot")
 DAMAGE_KINDS = ("flip", "zero", "truncate", "delete")
 LINK_FAULTS = ("partition", "isolate", "link")
 """Actions that cut or disturb the links between nodes."""
-REVERSIBLE_FAULTS = (*PROCESS_FAULTS, *LINK_FAULTS)
+RULE_FAULTS = (*LINK_FAULTS, "disk")
+"""Faults that running nodes apply themselves, and that ``heal`` ends."""
+REVERSIBLE_FAULTS = (*PROCESS_FAULTS, *RULE_FAULTS)
 """Faults that are undone after the time in ``for``, or at the end of the run."""
 FAULTS = (*REVERSIBLE_FAULTS, "restart")
 REPAIRS = {"start": "down", "resume": "paused", "heal": "all"}
 """Actions that end faults, each with its default selector."""
 ADMIN_ACTIONS = ("add", "remove", "transfer")
 """Changes of the members or of the leader. They are not undone."""
-ACTIONS = (*PROCESS_FAULTS, "restart", *LINK_FAULTS, *REPAIRS, *ADMIN_ACTIONS, "run")
+ACTIONS = (*PROCESS_FAULTS, "restart", *RULE_FAULTS, *REPAIRS, *ADMIN_ACTIONS, "run")
 CAPTION_ONLY = "say"
 """In the place of the action of a step that has only a caption."""
 MIX = {"get": 4, "set": 3, "cas": 1, "incr": 2, "delete": 0}
@@ -104,6 +106,8 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     """The fault of a ``link`` step. The rule names no peer yet."""
     one_way: bool = False
     """Whether a ``link`` step affects only messages from its first node to its second."""
+    disk: DiskRule | None = None
+    """The fault of a ``disk`` step."""
     file: str = ""
     """Which of :data:`DAMAGED_FILES` a ``damage`` step affects; empty: the seed chooses."""
     how: str = ""

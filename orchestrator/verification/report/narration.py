@@ -16,6 +16,7 @@ _AFTER_FAULT_MS_MAX: Final = 5_000
 _NOUNS: Final = {
     "isolate": "isolation",
     "link": "link fault",
+    "disk": "disk fault",
     "add": "addition",
     "remove": "removal",
     "heal": "repair",

@@ -1,6 +1,6 @@
 """Injects the faults of a scenario, undoes them, and records what has really happened.
 
-Each fault of nodes or links is an entry in the cluster's list of faults, so overlapping faults
+Each fault of nodes, links or disks is in the cluster's list of faults, so overlapping faults
 combine. Its undo is registered before it is injected. A thread of its own undoes faults, so that
 they end in time while a later step takes long, and notices when a command has ended a fault.
 """
@@ -8,17 +8,24 @@ they end in time while a later step takes long, and notices when a command has e
 import math
 import random
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from raftcache.common.text.names import in_order
+from raftcache.common.text.names import in_order, join_names
 from raftcache.monitoring.health.links import Pair
 
 from ....admin.cluster import PAUSED, UP
-from ....admin.faults import STATE_AFTER, FaultList, LinkFault, ProcessFault, new_fault_id
+from ....admin.faults import (
+    STATE_AFTER,
+    DiskFault,
+    FaultList,
+    LinkFault,
+    ProcessFault,
+    new_fault_id,
+)
 from ....admin.membership.operation import NewNode
 from ....admin.observe.view import ClusterView
 from ....errors import CheckFailed, OrchestratorError, TryAgain, UsageError
@@ -34,7 +41,7 @@ from ..scenario import (
     ADMIN_ACTIONS,
     CAPTION_ONLY,
     FAULTS,
-    LINK_FAULTS,
+    RULE_FAULTS,
     ScheduledStep,
     Step,
     is_on_load,
@@ -69,12 +76,17 @@ class _OpenFault:
     is_injected: bool = False
     """Whether its step has returned."""
     is_confirmed: bool = False
-    """Whether the fault has taken effect. A fault of links needs a running node that applies it."""
+    """Whether the fault has taken effect. A rule needs a running node that applies it."""
 
     @property
     def names(self) -> list[str]:
-        """The processes for which the fault has not ended."""
+        """The processes or disks for which the fault has not ended."""
         return [name for name in self.fault.targets if name not in self.fault.ended_ms]
+
+    @property
+    def nodes_with_rules(self) -> Collection[str]:
+        """The nodes that apply a fault of links or disks."""
+        return self.names if self.link is None else self.link.nodes_with_rules
 
     @property
     def is_on_load(self) -> bool:
@@ -277,6 +289,7 @@ class FaultInjector:
             action=planned.step.action,
             selector=planned.step.selector,
             caption=planned.step.caption,
+            disk=planned.step.disk,
             planned_ms=planned.at_ms,
             at_ms=whole_ms_now(),
             waited_ms=0 if wait is None else wait.ms,
@@ -311,12 +324,16 @@ class FaultInjector:
     ) -> None:
         length_ms = math.inf if for_ms is None else for_ms
         entry = _OpenFault(fault, fault.planned_ms + length_ms, link, self.owner + new_fault_id())
-        if not entry.is_on_load and fault.action in {*LINK_FAULTS, "kill", "stop", "pause"}:
+        if not entry.is_on_load and fault.action in {*RULE_FAULTS, "kill", "stop", "pause"}:
             fault.is_redundant = changes_nothing(fault, link, FaultFile(self.paths).faults)
         with self._lock:
             self._open[fault.number] = entry
         if link is not None:
-            self._disturb_links(entry, replace(link, id=entry.id, is_step=True))
+            links = replace(link, id=entry.id, is_step=True)
+            self._add_rules(entry, lambda faults: faults.with_link_fault(links))
+        elif fault.disk is not None:
+            disks = DiskFault(rule=fault.disk, names=(*fault.targets,), id=entry.id, is_step=True)
+            self._add_rules(entry, lambda faults: faults.with_disk_fault(disks))
         else:
             self._disturb_processes(entry)
             after_signal()
@@ -330,9 +347,9 @@ class FaultInjector:
                 self._follow(after=fault)
         self._wake.set()
 
-    def _disturb_links(self, entry: _OpenFault, link: LinkFault) -> None:
-        change = change_rules(self.paths, lambda faults: faults.with_link_fault(link))
-        confirmed_ms = change.confirmed_among(link.nodes_with_rules)
+    def _add_rules(self, entry: _OpenFault, add: Callable[[FaultList], FaultList]) -> None:
+        change = change_rules(self.paths, add)
+        confirmed_ms = change.confirmed_among(entry.nodes_with_rules)
         entry.fault.at_ms = min(confirmed_ms, default=change.at_ms)
         entry.is_confirmed = bool(confirmed_ms)
 
@@ -397,9 +414,9 @@ class FaultInjector:
     def _undo(self, entry: _OpenFault) -> None:
         fault = entry.fault
         at_ms: float = whole_ms_now()
-        if entry.link is not None:
+        if fault.action in RULE_FAULTS:
             change = change_rules(self.paths, lambda faults: faults.without(entry.id))
-            at_ms = max(change.confirmed_among(entry.link.nodes_with_rules), default=change.at_ms)
+            at_ms = max(change.confirmed_among(entry.nodes_with_rules), default=change.at_ms)
         elif entry.is_on_load:
             self._pools[fault.selector].restore(*fault.targets)
             fault.processes = dict.fromkeys(fault.targets, UP)
@@ -427,6 +444,8 @@ class FaultInjector:
         file = FaultFile(self.paths)
         for entry in listed:
             follow = self._follow_processes if entry.link is None else self._follow_links
+            if entry.fault.disk is not None:
+                follow = self._follow_disks
             entry.fault.is_ended_by_step = after is not None
             follow(entry, file.faults, max(file.changed_ms, after.at_ms if after else 0.0))
             if entry.id not in file.faults:
@@ -434,16 +453,16 @@ class FaultInjector:
             if entry.fault.is_redundant:
                 others = file.faults.without(entry.id)
                 entry.fault.is_redundant = changes_nothing(entry.fault, entry.link, others)
-            if entry.link is not None and not entry.is_confirmed:
-                self._confirm_late(entry, entry.link)
+            if not entry.is_confirmed:
+                self._confirm_late(entry)
             elif entry.fault.action == "pause":  # supervisord may have started another process
                 demanded = file.faults.process_state
                 names = [name for name in entry.names if demanded(name) == PAUSED]
                 restore_processes(self.paths, names, lambda faults: faults, may_start=False)
 
-    def _confirm_late(self, entry: _OpenFault, link: LinkFault) -> None:
+    def _confirm_late(self, entry: _OpenFault) -> None:
         fault = entry.fault
-        if confirmed := confirm_rules(self.paths, link.nodes_with_rules, fault.at_ms):
+        if confirmed := confirm_rules(self.paths, entry.nodes_with_rules, fault.at_ms):
             fault.at_ms = min(confirmed.values())
             entry.is_confirmed = True
             self._report(fault)
@@ -461,6 +480,19 @@ class FaultInjector:
             self._record_healed(entry.fault, ended.pairs, at_ms, is_part=True)
             self._end_part(entry.fault, in_order(ended.ends), at_ms)
         entry.link = replace(entry.link, pairs=left)
+
+    def _follow_disks(self, entry: _OpenFault, faults: FaultList, at_ms: float) -> None:
+        left = {name for disk in faults.disks if disk.id == entry.id for name in disk.names}
+        ended = [name for name in entry.names if name not in left]
+        if not ended:
+            return
+        at_ms = max(confirm_rules(self.paths, ended, at_ms).values(), default=at_ms)
+        if not left:
+            self._end(entry, at_ms)
+            return
+        self._record_healed_disks(entry.fault, ended, at_ms)
+        if entry.is_confirmed:
+            self._end_part(entry.fault, ended, at_ms)
 
     def _follow_processes(self, entry: _OpenFault, faults: FaultList, at_ms: float) -> None:
         fault = entry.fault
@@ -485,6 +517,12 @@ class FaultInjector:
         fault.healed = name_links(sorted(pairs)) if is_part else ""
         fault.still_disturbed = name_links(sorted(pairs & others))
 
+    def _record_healed_disks(self, fault: Fault, names: list[str], at_ms: float) -> None:
+        others = FaultFile(self.paths).faults.disk_rules()
+        fault.ended_ms |= dict.fromkeys(names, at_ms)
+        fault.healed = f"the {'disks' if names[1:] else 'disk'} of {join_names(names)}"
+        fault.still_disturbed = ", ".join(name for name in names if name in others)
+
     def _end_part(self, fault: Fault, names: list[str], at_ms: float) -> None:
         part = replace(fault, targets=names, undone_ms=at_ms, ended_ms={}, ended_parts=[])
         fault.ended_parts.append(part)
@@ -494,7 +532,9 @@ class FaultInjector:
         fault = entry.fault
         del self._open[fault.number]
         if entry.is_confirmed:
-            if entry.link is None:
+            if fault.disk is not None:
+                self._record_healed_disks(fault, entry.names, at_ms)
+            elif entry.link is None:
                 fault.ended_ms |= dict.fromkeys(entry.names, at_ms)
             else:
                 pairs = entry.link.present_pairs

@@ -6,6 +6,8 @@ from typing import Literal, TypeAlias
 
 import msgspec
 
+from raftcache.protocol.fault_rules import DiskRule
+
 from ....admin.observe.view import ClusterView
 from ..scenario import FAULTS
 
@@ -50,7 +52,7 @@ class Fault(msgspec.Struct, kw_only=True):
     planned_ms: int
     """Counted from the start of the load."""
     at_ms: float
-    """When the processes got their signal, or the first node applied the fault of its links."""
+    """When the processes got their signal, or the first node applied the fault's rule."""
     caption: str = ""
     targets: list[str] = []
     leader: str | None = None
@@ -58,6 +60,7 @@ class Fault(msgspec.Struct, kw_only=True):
     term: int | None = None
     words: str = ""
     """Description of a fault of links."""
+    disk: DiskRule | None = None
     cuts_off_leader: bool = False
     """Whether a fault of links leaves the leader without a majority."""
     skipped: str = ""
@@ -71,19 +74,19 @@ class Fault(msgspec.Struct, kw_only=True):
     processes: dict[str, str] = {}
     """The state of each target after the step, and later after its end, given all other faults."""
     undone_ms: float | None = None
-    """When the processes were restored, or the last running node dropped the fault of its links."""
+    """When the processes were restored, or the last running node dropped the fault's rule."""
     ended_ms: dict[str, float] = {}
-    """When the fault ended for each process, or for each direction of a link, such as
+    """When the fault ended for each process or disk, or for each direction of a link, such as
     ``n1 -> n2``."""
     ended_parts: list["Fault"] = []
     """A copy of the fault for each time that it ended for only some of its nodes or links."""
     is_ended_by_step: bool = False
     """Whether a later step, such as ``start``, has caused its last end."""
     healed: str = ""
-    """The links for which the fault has ended last, in words; empty if it ended for all links at
-    once."""
+    """The links or disks for which the fault has ended last, in words; empty if it ended for all
+    links at once."""
     still_disturbed: str = ""
-    """The links that other faults still affected at that end, in words."""
+    """The links or disks that other faults still affected at that end, in words."""
     damage: dict[str, str] = {}
     """What was done to the files of each node, in words."""
     repairs: list[RepairEvent] = []

@@ -61,6 +61,10 @@ def changes_nothing(fault: Fault, link: LinkFault | None, others: FaultList) -> 
     if link is not None:
         absent = [name for name, state in states.items() if state != UP]
         return link.without(absent).present_pairs <= others.link_state().cuts
+    if fault.disk is not None:
+        running = {name for name in fault.targets if states.get(name) == UP}
+        full = {name for name, rule in others.disk_rules().items() if rule.full}
+        return not running if fault.disk.delay_ms else running <= full
     affected = {UP} if fault.action == "pause" else {UP, PAUSED}
     return fault.action in STATE_AFTER and affected.isdisjoint(map(states.get, fault.targets))
 

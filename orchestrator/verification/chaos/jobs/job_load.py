@@ -27,7 +27,7 @@ from ...checker.redis_jobs import (
 )
 from ..injection.record import Fault
 from ..load.redis_connection import RedisConnection, Words
-from ..scenario import JOB_DATABASE, LINK_FAULTS, Load
+from ..scenario import JOB_DATABASE, RULE_FAULTS, Load
 from .consumer_group import ConsumerGroup
 from .gateways import ANSWER_S, GATEWAYS, Gateways
 from .job_clients import DONE, LISTS, SORTED, JobClient, receive
@@ -240,11 +240,11 @@ def _await_with_progress(
 
 
 def _interruptions(faults: Sequence[Fault]) -> Iterator[Interruption]:
-    """Yield the gateway faults, and the link faults that may have ended a gateway's session."""
+    """Yield the gateway faults, and the other faults that may have ended a gateway's session."""
     for fault in faults:
         begin_s = fault.at_ms / 1_000
         end_s = math.inf if fault.undone_ms is None else fault.undone_ms / 1_000
-        is_long = fault.action in LINK_FAULTS and end_s - begin_s > TTL_S / 2
+        is_long = fault.action in RULE_FAULTS and end_s - begin_s > TTL_S / 2
         for gateway in GATEWAYS:
             if is_long or gateway in fault.targets:
                 yield Interruption(gateway, begin_s, end_s)

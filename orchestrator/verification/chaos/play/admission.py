@@ -17,6 +17,7 @@ from ....hosting.config.table import TREE, settings_as_text
 from ....hosting.config.validation import SpecReader, parse_file
 from ....hosting.folder.paths import Paths
 from ....hosting.folder.state import MEMORY, load_existing
+from ....hosting.lifecycle.disk_control import require_disk_faults
 from ....hosting.lifecycle.link_rules import read_rules
 from ....hosting.selection import observe_for_selectors
 from ....units import format_size
@@ -56,7 +57,7 @@ def admit(
     Raises:
         UsageError: it needs a temporary cluster.
         NoQuorum: the cluster has no leader.
-        BadConfiguration: the cluster allows no faults of links.
+        BadConfiguration: the cluster allows no faults of links, or of disks.
     """
     state = load_existing(paths)
     view = observe_for_selectors(paths, state, ["leader"])
@@ -91,6 +92,8 @@ def admit(
         )
     if any(step.action in {*LINK_FAULTS, "heal"} for step in scenario.steps):
         read_rules(paths)
+    if any(step.action == "disk" for step in scenario.steps):
+        require_disk_faults(paths)
     return scenario, warnings
 
 

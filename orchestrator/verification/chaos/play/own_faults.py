@@ -64,7 +64,10 @@ class PlayInjector(FaultInjector):
 
 
 class PlayReadiness(Readiness):
-    """Waits for no node that others have cut off, or that has not run since the beginning."""
+    """Waits until the nodes have caught up.
+
+    It ignores nodes that faults of others hold back, and nodes that have not run during the play.
+    """
 
     def __init__(self, paths: Paths) -> None:
         self._paths = paths
@@ -103,7 +106,8 @@ class PlayReadiness(Readiness):
                 expected = self._expected(view, faults)
                 if not (missing := self.find_missing(view, faults)):
                     return expected
-                if not faults.links:  # Behind a slow link, a node may advance and never catch up.
+                # With a slow link or disk, a node may advance and never catch up.
+                if not faults.links and not faults.disks:
                     late = [node.name for node in expected.nodes if node.state != "ready"]
                     progress.update(view, late)
                 time.sleep(FOLLOW_SECONDS)
@@ -116,12 +120,14 @@ class PlayReadiness(Readiness):
         self._absent.difference_update(view.statuses)
         others = of_others(faults)
         cuts = others.link_state().cuts
+        disks = others.disk_rules()
         nodes = [
             node
             for node in view.nodes
             if node.name not in self._absent
             and others.process_state(node.name) == UP
             and not is_cut(cuts, node.name, view.leader or "")
+            and not (node.name in disks and node.reported.alarms and node.state != "ready")
         ]
         # A leader that has just been cut off does not know it yet.
         has_majority = sum(node.voter for node in nodes) >= view.quorum

@@ -1,11 +1,15 @@
 """Describes the steps of a run, and their ends, in words."""
 
+from msgspec.structs import asdict
+
 from raftcache.common.text.names import join_names
+from raftcache.monitoring.health.disks import describe_disk_rule
+from raftcache.protocol.fault_rules import DiskRule
 
 from ....admin.cluster import PAUSED, UP
 from ....display import shorten
 from ..injection.record import Fault
-from ..scenario import CAPTION_ONLY, LINK_FAULTS
+from ..scenario import CAPTION_ONLY, RULE_FAULTS
 
 
 def describe(fault: Fault) -> str:
@@ -27,7 +31,14 @@ def describe(fault: Fault) -> str:
         role = f" ({leader} of term {fault.term})"
     if fault.action == "link":
         return f"link {fault.words}"
+    if fault.disk is not None:
+        return f"disk {targets}: {describe_disk(fault.disk)}{role}"
     return f"{fault.action} {fault.words or targets}{role}"
+
+
+def describe_disk(rule: DiskRule | None) -> str:
+    """Return the fault of a ``disk`` step in words; nothing for other steps."""
+    return "" if rule is None else describe_disk_rule(asdict(rule))
 
 
 def describe_course(fault: Fault) -> list[tuple[float, str]]:
@@ -61,7 +72,7 @@ def describe_wait(fault: Fault) -> str:
 
 def describe_end(fault: Fault) -> str:
     """Return the end of a fault in words, with the nodes that other faults still affect."""
-    if fault.action in LINK_FAULTS:
+    if fault.action in RULE_FAULTS:
         return _describe_healing(fault)
     restored = ("is started again", "are started again")
     if fault.action == "pause":
@@ -83,7 +94,9 @@ def describe_end(fault: Fault) -> str:
 
 def _describe_healing(fault: Fault) -> str:
     words = fault.words
-    if fault.healed:
+    if fault.disk is not None:
+        words = f"{fault.healed} ({describe_disk(fault.disk)})"
+    elif fault.healed:
         words = f"{fault.healed} (of {fault.action} {fault.words})"
     elif fault.action == "isolate":
         words = f"the isolation of {', '.join(fault.targets)}"

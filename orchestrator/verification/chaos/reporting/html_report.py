@@ -95,6 +95,8 @@ def skipped_steps(faults: Iterable[InjectedFault]) -> list[str]:
 def _kind(fault: InjectedFault) -> str:
     if fault.action == "link":
         return "bad links to clients" if CLIENTS in fault.words else "bad links between nodes"
+    if fault.disk is not None:
+        return "full disks" if fault.disk.full else "slow disks"
     if fault.action in {"add", "remove"}:
         return f"{fault.action} nodes"
     if fault.action != "transfer" and fault.targets == [fault.leader]:

@@ -25,7 +25,7 @@ from ..injection.step_commands import is_success
 from ..load.recording import HistoryRecorder
 from ..scenario import CAPTION_ONLY, REVERSIBLE_FAULTS, Scenario, ScheduledStep
 from .analysis import Judgement, describe_expectation, quote_output
-from .descriptions import describe, describe_end, describe_wait, is_end_news
+from .descriptions import describe, describe_disk, describe_end, describe_wait, is_end_news
 from .html_report import REPORT, faults_of_report
 from .results import COMMANDS_LOG, WIDTH, Results, summary_row, summary_rows
 
@@ -251,7 +251,8 @@ def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
             until = "   undone at the end" if late else f"   undone at {end_s:.2f} s"
         elif step.action in REVERSIBLE_FAULTS:
             until = "   undone at the end"
-        details = [step.file, step.how, "when ready" if step.when_ready else ""]
+        when = "when ready" if step.when_ready else ""
+        details = [step.file, step.how, describe_disk(step.disk), when]
         what = ", ".join([f"{step.action} {step.selector}".rstrip(), *filter(None, details)])
         lines.append(f"{planned_step.at_ms / 1_000:7.2f} s  {what}{until}")
         lines += [" " * _INDENT + line for line in textwrap.wrap(step.caption, WIDTH - _INDENT)]

@@ -182,6 +182,8 @@ function noteOf(node, view) {
   const votes = `${node.votes.length} of ${view.quorum} ${node.role === "pre_candidate" ? "pre-votes" : "votes"}`;
   if (node.votes.length && node.condition !== "cut off") return { rank: 0, text: votes, style: "strong" };
   const term = node.label === "cut off" && view.nodes.length <= 3 ? `, term ${node.term}` : ""; // larger groups have no room
+  const isReachable = node.isUp && node.condition !== "cut off";
+  if (node.disk_fault && isReachable) return { rank: node.role === "leader" ? 0 : 1, text: `disk: ${node.disk_fault}`, style: "strong warn" };
   if (node.label) return { rank: node.role === "leader" ? 0 : 1, text: node.label + term, style: `strong ${signOfCondition(node.condition).tone}` };
   if (node.client_faults) return { rank: 1, text: `clients: ${node.client_faults}`, style: "strong warn" };
   if (node === view.leader) return { rank: 0, text: view.nodes.length > FEW_NODES ? "leader" : `term ${node.term}`, style: "strong" };

@@ -21,7 +21,7 @@ const GROUPS = {
     { verb: "partition", label: "Partition", done: "Separated % from the rest", effects: ["cut"], tip: "Cut the links between the selected nodes and the rest" },
     { verb: "slow", label: "Slow", done: "Slowed down the links of %", effects: ["disturbed"], tip: "Delay the messages on all links of one node, or between several nodes" },
     { verb: "lossy", label: "Lossy", done: "The links of % lose messages", effects: ["disturbed"], tip: "Lose messages on all links of one node, or between several nodes" },
-    { verb: "heal", label: "Heal", done: "Healed the links of %", effects: ["healed"], tip: "Remove the faults of these links" },
+    { verb: "heal", label: "Heal", done: "Healed %", effects: ["healed"], tip: "Remove the faults of the links and disks of these nodes" },
   ],
   Membership: [
     { verb: "transfer", label: "Make leader", done: "Transferred the leadership to %", effects: ["election"], most: 1, fits: (node) => node.isUp && node.role !== "leader", tip: "Transfer the leadership to this node" },
@@ -119,11 +119,12 @@ export class Controls {
   }
 
   repairAll() {
-    const hasFaultyLinks = this.page.view().links.length > 0;
+    const { links, nodes } = this.page.view();
+    const needsHealing = links.length > 0 || nodes.some((node) => node.disk_fault);
     return this.perform(REPAIR, [], async () => {
       await this.send("resume", []);
       // A cluster that allows no faults of links refuses `heal`.
-      await this.send("heal", []).catch((error) => (hasFaultyLinks ? Promise.reject(error) : null));
+      await this.send("heal", []).catch((error) => (needsHealing ? Promise.reject(error) : null));
       await this.send("start", []);
     });
   }

@@ -25,6 +25,7 @@ export const NODE_FIELDS = {
   address: (node) => node.address ?? UNKNOWN,
   alarms: whileUp((node) => node.alarms.join("\n") || (node.status ? "none" : UNKNOWN)),
   clients: whileUp((node) => node.client_faults || "no injected faults"),
+  disk: whileUp((node) => node.disk_fault || "no injected faults"),
 };
 
 /* The fields that also apply to a gateway. */

@@ -29,6 +29,7 @@ from orchestrator.verification.chaos.reporting.descriptions import (
 )
 from orchestrator.verification.chaos.reporting.html_report import ends_leadership
 from orchestrator.verification.chaos.scenario import ScheduledStep
+from raftcache.monitoring.health.disks import describe_disk_rule
 from raftcache.storage.wal_format import SECTOR_BYTES, decode_segment_header
 from raftcache.storage.wal_reader import scan_segment
 from tests.support.waiting import BOUND_S, wait_until
@@ -95,6 +96,30 @@ def test_fault_records_the_nodes_selected_at_injection(faults, cluster):
         before.term,
     )
     assert state_of(cluster, before.leader) == "killed"
+
+
+def test_faults_of_disks_combine_and_end_separately(faults, cluster):
+    def rules():
+        replies = link_rules.read_rules(cluster.paths)[1]
+        return [describe_disk_rule(replies[name]["disk"]) for name in NAMES]
+
+    full = fire(faults, "disk: 'n1,n2', full: true")
+    slow = fire(faults, "disk: n2, delay: 5ms, for: 1ms")
+    assert rules() == ["full", "full, delay 5 ms", ""]
+    assert describe(slow).startswith("disk n2: delay 5 ms")
+    assert (slow.is_redundant, fire(faults, "disk: n1, full: true").is_redundant) == (False, True)
+
+    undo(faults, slow)
+    fire(faults, "heal: n1")
+    assert rules() == ["", "full", ""]
+    assert describe_end(slow) == "healed: the disk of n2 (delay 5 ms); other faults remain: n2"
+
+    faults.undo(full)
+    assert rules() == ["", "", ""]
+    assert [words for _, words in describe_course(full)] == [
+        "healed: the disk of n1 (full)",
+        "healed: the disk of n2 (full)",
+    ]
 
 
 def test_a_transfer_to_the_leader_is_neither_a_fault_nor_a_skipped_step(faults):

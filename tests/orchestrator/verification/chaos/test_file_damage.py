@@ -38,6 +38,10 @@ def test_only_the_newest_snapshot_is_damaged_in_the_chosen_way(tmp_path, how):
     ("text", "problem"),
     [
         ("steps: [{at: 1s, kill: n1, how: flip}]", "how: is only allowed with `damage`"),
+        (
+            "cluster: {storage: {durability: memory}}\nsteps: [{at: 1s, disk: n1, full: true}]",
+            "disk: nodes have no files",
+        ),
         ("steps: [{at: 1s, stop: n1, file: log}]", "file: is only allowed with `damage`"),
         ("steps: [{at: 1s, damage: n1, file: notes.txt}]", "log.*snapshot"),
         ("steps: [{at: 1s, damage: n1, how: burn}]", "flip.*zero.*truncate.*delete"),

@@ -50,6 +50,13 @@ def test_link_step_is_parsed_into_a_fault_rule() -> None:
         ("kill: n1, one_way: true", "one_way: is only allowed with `link`, not with kill"),
         ("kill: n1, direction: in", "direction: is only allowed with `isolate`, not with kill"),
         ("isolate: n1, direction: up", "direction: 'up' is not allowed; use in or out"),
+        ("disk: n1", "disk: no fault given; add one of delay, full"),
+        ("disk: n1, full: false, delay: 0ms", "disk: no fault given"),
+        ("disk: n9, full: true", "disk: no node is called 'n9'"),
+        ("disk: n1, delay: 2m", "delay: 2m is not allowed"),
+        ("disk: n1, delay: 1s, jitter: 1s", "jitter: is only allowed with `link`, not with disk"),
+        ("kill: n1, delay: 1s", "delay: is only allowed with `link` or `disk`, not with kill"),
+        ("kill: n1, full: true", "full: is only allowed with `disk`, not with kill"),
         ("heal: n1, for: 2s", "for: heal can't be undone"),
     ],
 )

@@ -105,7 +105,7 @@ def test_another_size_is_checked_against_the_steps() -> None:
 
 TOP = "name, about, seed, duration, cluster, load, steps"
 STEP_KEYS = (
-    "at, every, for, repeat, kill, stop, pause, damage, restart, partition, isolate, link, start, "
+    "at, every, for, repeat, kill, stop, pause, damage, restart, partition, isolate, link, disk, "
 )
 
 REFUSALS = [

@@ -40,7 +40,7 @@ def _steps_wait_for_the_cluster(monkeypatch, run):
         wait_until(lambda: not self.overdue(replace(planned, at_ms=FAULT_MS)))
         wait_until(lambda: not self.repair_damage(), "damaged nodes are repaired")
         before = run.progress.recorder.acknowledged
-        if planned.step.action != "start":  # It may restore the majority.
+        if planned.step.action not in {"start", "heal"}:  # They may end an outage.
             wait_until(lambda: run.progress.recorder.acknowledged > before + 5, "writes succeed")
         if all(one.undone_ms for one in self.faults if one.action in REVERSIBLE_FAULTS):
             self._cluster.wait("ready", seconds=BOUND_S)
