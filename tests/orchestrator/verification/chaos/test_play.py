@@ -18,17 +18,19 @@ from orchestrator.hosting import selection
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.folder.authentication import owner_key_file
 from orchestrator.hosting.folder.fault_file import FaultFile
+from orchestrator.hosting.lifecycle import disk_control
 from orchestrator.hosting.supervision import supervisor
 from orchestrator.verification.chaos import runner
 from orchestrator.verification.chaos.collection_commands import TYPES_IN_MIX
 from orchestrator.verification.chaos.injection import schedule
-from orchestrator.verification.chaos.play import admission, own_faults
+from orchestrator.verification.chaos.play import admission, cleanup, own_faults
 from orchestrator.verification.chaos.play import runner as play_runner
 from orchestrator.verification.chaos.reporting import analysis
 from orchestrator.verification.chaos.scenario import NATIVE_ONLY, OPERATIONS
 from raftcache import Client
 from raftcache.errors import OverQuota
 from raftcache.monitoring.play import read_play
+from raftcache.protocol.fault_rules import DiskRule
 from tests.support.reports import embedded
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.waiting import BOUND_S, wait_for_count, wait_until
@@ -244,6 +246,19 @@ def test_faults_of_the_user_outlast_the_play_and_its_repair_steps(site, before_e
     site.shell.document("heal")
 
 
+def test_a_play_ends_only_its_own_faults_of_disks(site):
+    users = disk_control.inject(site.paths, ["n3"], DiskRule(delay_ms=1)).faults
+    slow = "{at: 0s, disk: all, delay: 2ms}"
+
+    site.play(f"duration: 1s\nsteps: [{slow}, {{at: 0s, heal: all}}, {slow}]", "--no-load")
+    assert site.faults() == users
+
+    disk_control.inject(site.paths, ["all"], DiskRule(delay_ms=2), fault_id=own_faults.OWNER)
+    cleanup.undo_listed_faults(site.paths)  # as after SIGKILL
+    assert site.faults() == users
+    site.shell.document("heal")
+
+
 @pytest.mark.parametrize(
     ("scenario", "reason"),
     [
@@ -344,6 +359,7 @@ def test_a_cluster_in_memory_survives_also_with_a_fault_of_the_user(tmp_path, be
         site.client.set("mine", "1")
         site.shell.document("chaos", "play", "tour", code=64)
         site.play("steps: [{at: 0s, isolate: n1}]", code=78)
+        site.play("steps: [{at: 0s, disk: n1, full: true}]", code=78)
         before_enter(lambda: site.shell.document("kill", "n1"))
 
         result = site.play("steps: [{at: 0s, kill: n2}]", "--step", "--no-load", code=2)
