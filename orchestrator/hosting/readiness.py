@@ -96,7 +96,7 @@ def await_ready(
             find_unrecoverable(supervisor, not_ready, failed)
             progress.update(view, not_ready)
             is_late = deadline.has_passed or _lacks_files(view, not_ready, began)
-            if is_late or only_failed or not view.supervisor_running:
+            if is_late or progress.is_stalled or only_failed or not view.supervisor_running:
                 raise _explain(paths, view, not_ready, failed, time.monotonic() - began)
             time.sleep(max(POLL_SECONDS, POLL_SHARE * (time.monotonic() - began)))
 
@@ -189,9 +189,8 @@ def _explain(
         lines.append(f"{name} is not ready: {'; '.join([why, *alarms])}")
         # A node that refuses to start prints the reason as its last line.
         count = 1 if name in failed else LOG_LINES_SHOWN
-        lines += [f"  | {line}" for line in last_lines(paths.log(name), count)]
-    if view.faults:
-        lines.append(f"faults between the nodes are in force:  {PROGRAM} heal   ends them")
+        if name in failed or name not in {*view.faults, *view.disk_faults}:
+            lines += [f"  | {line}" for line in last_lines(paths.log(name), count)]
     if view.leader is not None:
         lines += [*health.problems, f"{view.leader} leads, and the running nodes keep running"]
     else:
@@ -202,4 +201,4 @@ def _explain(
     hints = [f"{PROGRAM} logs {','.join(not_ready)} -n 100   shows more"] if not_ready else []
     if all(view.node(name).damaged for name in failed):  # Only the log explains other failures.
         hints = [*health.advice, *hints]
-    return kind("\n".join(lines), hint="\n".join(hints))
+    return view.add_faults_to(kind("\n".join(lines), hint="\n".join(hints)))

@@ -103,6 +103,8 @@ class Operation(ABC):
         if view.size == 1:
             raise UsageError("there is no other node that could lead", hint=f"{PROGRAM} add")
         target = choose_target(view, view.select(self.state, texts) if texts else [])
+        if target != leader and view.is_stalled([target] if target else []):
+            self.notify(view.describe_faults())
         with closing(self.cluster.prober(self.state)) as prober:
             return transfer_leadership(self.cluster, self.state, prober, view, target)
 

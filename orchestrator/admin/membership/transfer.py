@@ -67,15 +67,16 @@ def choose_target(view: ClusterView, names: list[str]) -> str | None:
         return None
     fit = [name for name in names if view.node(name).state == "ready" and view.node(name).voter]
     if fit:
-        return fit[0]
+        return min(fit, key=lambda name: view.is_stalled([name]))
     why = "; ".join(
         f"{name} is {view.node(name).state if view.node(name).voter else 'a learner'}"
         for name in names
     )
-    raise UsageError(
+    error = UsageError(
         f"only a voter that has caught up can lead: {why}; nothing was done",
         hint=f"{PROGRAM} wait --for caught-up",
     )
+    raise view.add_faults_to(error)
 
 
 def transfer_leadership(

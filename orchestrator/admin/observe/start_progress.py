@@ -2,10 +2,11 @@
 
 import re
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from typing import Final, NamedTuple
 
 from raftcache.common.system.process_state import age_seconds
+from raftcache.common.text.program import PROGRAM
 from raftcache.status import Status
 
 from ...progress import Deadline, ProgressNotes
@@ -15,6 +16,8 @@ from .view import ClusterView, NodeView
 UPDATE_SECONDS: Final = 1.0
 STARTING_SECONDS: Final = 30.0
 """How long a new process may need for its first answer on a busy host."""
+STALLED_SECONDS: Final = 10.0
+"""How long nodes may make no progress under an injected fault that may stop them."""
 _RESTORED: Final = re.compile(r"restored (\d+) % of the snapshot$")
 """What a node writes to its log before it can answer requests."""
 _APPLYING: Final = "applying"
@@ -41,7 +44,7 @@ class StartProgress:
 
     Args:
         deadline: is told about progress.
-        notify: receives a line about the progress from time to time.
+        notify: receives a line about the progress from time to time, and the injected faults.
         last_log_lines: returns the last log line of a node, if it can be read.
     """
 
@@ -53,6 +56,11 @@ class StartProgress:
     ) -> None:
         self._last_log_lines = last_log_lines
         self._deadline = deadline
+        self._notify = notify
+        self._named_faults = ""
+        self._stall = Deadline(None, STALLED_SECONDS)
+        self.is_stalled = False
+        """Whether an injected fault has stopped the progress, so that waiting is of no use."""
         self._notes = ProgressNotes(notify)
         self._next_update = time.monotonic() + UPDATE_SECONDS
         self._farthest: dict[str, dict[str, int]] = {}
@@ -64,7 +72,7 @@ class StartProgress:
         """Whether :meth:`update` would look at the nodes."""
         return time.monotonic() >= self._next_update
 
-    def update(self, view: ClusterView, names: Iterable[str]) -> None:
+    def update(self, view: ClusterView, names: Collection[str]) -> None:
         """Look how far the nodes ``names`` are, which are not ready."""
         if not self.is_due:
             return
@@ -78,9 +86,19 @@ class StartProgress:
                     farthest.clear()  # It may need another snapshot.
                 farthest[step.name] = step.done
                 self._deadline.on_progress()
+                self._stall.on_progress()
             lines.append(f"{node.name} {step.words}")
+        self.is_stalled = self._stall.has_passed and view.is_stalled(names)
         if lines:
+            self._name_faults(view)
             self._notes.say("waiting: " + ", ".join(lines))
+
+    def _name_faults(self, view: ClusterView) -> None:
+        """Report the injected faults, unless they were reported before."""
+        faults = view.describe_faults()
+        if faults and faults != self._named_faults:
+            self._named_faults = faults
+            self._notify(f"{faults}\n  {PROGRAM} heal   ends them")
 
     def _step_of(self, node: NodeView, view: ClusterView) -> _Phase:
         if node.applied is not None and node.reported.requests_wait_for == "expiry":

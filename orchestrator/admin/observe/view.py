@@ -11,6 +11,8 @@ import msgspec
 
 from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.diagnosis import Diagnosis, Obstacle
+from raftcache.monitoring.health.disks import describe_disk_rule, describe_disks, is_stalling
+from raftcache.monitoring.health.links import describe_cuts, is_cut
 from raftcache.monitoring.health.model import Health
 from raftcache.monitoring.health.observations import (
     CRASHING,
@@ -25,7 +27,7 @@ from raftcache.monitoring.health.observations import (
 from raftcache.monitoring.health.verdict import assess
 from raftcache.status import Status, statuses_of
 
-from ...errors import UsageError
+from ...errors import OrchestratorError, UsageError
 from ..cluster import ClusterInfo, NodeRecord
 from ..selectors import Candidates, resolve
 from .probe import Reply
@@ -110,6 +112,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     quorum: int
     supervisor_running: bool | None
     """None if the nodes don't run under a supervisord of this host."""
+    listed_disk_faults: dict[str, dict[str, Any]] = {}
+    """The rules in the file of faults, for nodes that do not answer."""
 
     def node(self, name: str) -> NodeView:
         """Return the state of one node."""
@@ -204,6 +208,42 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         from ..links import links_from_rules, parse_rules  # noqa: PLC0415 - rarely needed
 
         return links_from_rules({name: parse_rules(rules) for name, rules in self.faults.items()})
+
+    @property
+    def disk_faults(self) -> dict[str, dict[str, Any]]:
+        """The rule of each node whose disk has an injected fault."""
+        reported = {name: status.disk_fault for name, status in self.reported.items()}
+        return {name: rule for name, rule in (self.listed_disk_faults | reported).items() if rule}
+
+    def describe_disk_faults(self) -> list[str]:
+        """Describe the injected faults of disks, a line for each."""
+        rules = self.disk_faults
+        return describe_disks({name: describe_disk_rule(rules[name]) for name in rules})
+
+    def describe_faults(self) -> str:
+        """Name the injected faults of links and disks; empty if there are none."""
+        from ..links import describe_faults  # noqa: PLC0415 - rarely needed
+
+        links = self.links
+        cuts = describe_cuts(links.cuts, [node.name for node in self.nodes])
+        lines = [*cuts, *describe_faults(links), *self.describe_disk_faults()]
+        return "\n  ".join(["injected faults are in force:", *lines]) if lines else ""
+
+    def add_faults_to(self, error: OrchestratorError) -> OrchestratorError:
+        """Name the injected faults in an error, unless it already advises `heal`; return it."""
+        if f"{PROGRAM} heal" not in error.hint and (faults := self.describe_faults()):
+            error.message += f"\n{faults}"
+            error.hint = f"{PROGRAM} heal   ends these faults\n{error.hint}".rstrip()
+        return error
+
+    def is_stalled(self, names: Collection[str]) -> bool:
+        """Return whether an injected fault may keep one of these nodes from ever catching up."""
+        diagnosis = self.diagnose()
+        stalled = {name for name, rule in self.disk_faults.items() if is_stalling(rule)}
+        if stalled and diagnosis.voters.spare(set(diagnosis.may_vote) - stalled) < 0:
+            return True
+        leader = self.assess().leader or ""
+        return any(name in stalled or is_cut(diagnosis.cuts, name, leader) for name in names)
 
     def select(self, state: ClusterInfo, texts: Sequence[str]) -> list[str]:
         """Return the nodes that selectors match.

@@ -1,16 +1,26 @@
-"""`partition`, `isolate`, `link`, `heal` and `faults`: injects faults into the links."""
+"""`partition`, `isolate`, `link`, `disk`, `heal` and `faults`: faults of links and disks."""
 
 import re
 import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.links import describe_cuts, describe_groups
-from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DELAY_MS_MAX, FaultRule, kind_named
+from raftcache.protocol.fault_rules import (
+    BANDWIDTH_MAX,
+    DELAY_MS_MAX,
+    DiskRule,
+    FaultRule,
+    kind_named,
+)
 
 from ...admin.faults import new_fault_id
 from ...admin.links import LinkState, as_json, describe_faults
 from ...admin.selectors import HELP
 from ...errors import UsageError
+from ...hosting.folder.state import load_existing
+from ...hosting.lifecycle import disk_control
 from ...hosting.lifecycle import link_control as control
 from ...hosting.lifecycle.link_control import HealResult, LinkChange, LinkPlan
 from ...units import parse_size_bytes
@@ -177,8 +187,49 @@ def run_link(call: CommandCall) -> None:
     _inject(call, plan)
 
 
-def _inject(call: CommandCall, plan: LinkPlan) -> None:
-    """Inject a fault and report its effect; with ``--for``, remove it afterwards."""
+@command(
+    NODES,
+    argument(
+        "--delay", dest="delay_ms", type=_delay_ms, metavar="200ms", help="delay of each sync"
+    ),
+    switch("--full", help="behave as if the disk had no free space"),
+    DURATION,
+    NO_WAIT,
+)
+def run_disk(call: CommandCall) -> None:
+    """Make the disks of nodes slow or full, without damaging data or filling the real disk.
+
+    A node notices the fault only when it writes, and can still use the space that its log has
+    reserved. For the same node, a later command replaces the earlier fault, with --for only for
+    that time. Nodes that are added later have healthy disks.
+
+    Examples:
+        bin/cluster disk leader --delay 200ms
+        bin/cluster disk all --full --for 10s
+    """
+    options, console = call.options, call.console
+    rule = DiskRule(delay_ms=options.delay_ms or 0, full=options.full)
+    with _new_fault(call) as fault_id:
+        changed = disk_control.inject(
+            call.paths, options.nodes, rule, wait=not options.no_wait, fault_id=fault_id
+        )
+        for line in changed.faults.describe():
+            console.say(line)
+        _report_unreached(console, changed.unreached)
+        if rule.delay_ms and load_existing(call.paths).durability == "os":
+            console.note("warning: with durability: os, writes do not wait for the delayed syncs")
+    document_failover(
+        console,
+        changed.failover,
+        disks=changed.faults.disk_maps(),
+        unreached=changed.unreached,
+        **({} if options.duration is None else {"for_s": options.duration}),
+    )
+
+
+@contextmanager
+def _new_fault(call: CommandCall) -> Iterator[str]:
+    """Yield the id of the fault that the block injects; with ``--for``, remove it afterwards."""
     console = call.console
     duration = call.options.duration
     fault_id = "" if duration is None else new_fault_id()
@@ -188,10 +239,18 @@ def _inject(call: CommandCall, plan: LinkPlan) -> None:
         _report_healed(console, healed, "another command has healed or replaced the fault")
 
     with undone_after(duration, undo):
+        yield fault_id
+        if duration is None:
+            console.say(f"  {PROGRAM} heal   removes all faults of links and disks")
+
+
+def _inject(call: CommandCall, plan: LinkPlan) -> None:
+    """Inject a fault of links, and report its effect."""
+    console = call.console
+    duration = call.options.duration
+    with _new_fault(call) as fault_id:
         changed = control.inject(call.paths, plan, wait=not call.options.no_wait, fault_id=fault_id)
         _report(console, changed)
-        if duration is None:
-            console.say(f"  {PROGRAM} heal   removes all faults of links")
     document_failover(
         console,
         changed.failover,
@@ -199,6 +258,11 @@ def _inject(call: CommandCall, plan: LinkPlan) -> None:
         unreached=changed.unreached,
         **({} if duration is None else {"for_s": duration}),
     )
+
+
+def _report_unreached(console: Console, unreached: dict[str, str]) -> None:
+    for name, state in unreached.items():
+        console.say(f"  {name} is {state}: it applies the fault as soon as it runs")
 
 
 def _report(console: Console, changed: LinkChange) -> None:
@@ -213,8 +277,7 @@ def _report(console: Console, changed: LinkChange) -> None:
         console.say(line)
     if led is not None and led in failover.nodes:
         console.say(f"  {led} led term {failover.old_term}")
-    for name, state in changed.unreached.items():
-        console.say(f"  {name} is {state}: it applies the fault as soon as it runs")
+    _report_unreached(console, changed.unreached)
     if failover.has_quorum:
         for line in who_leads(console, failover, "heal"):
             console.say(f"  {line}")
@@ -231,11 +294,11 @@ def _report(console: Console, changed: LinkChange) -> None:
 
 
 @command(
-    argument("nodes", nargs="*", metavar="NODES", help=f"only the links of these nodes: {HELP}"),
+    argument("nodes", nargs="*", metavar="NODES", help=f"only the faults of these nodes: {HELP}"),
     switch("--no-wait", help="do not wait until all nodes have caught up"),
 )
 def run_heal(call: CommandCall) -> None:
-    """Remove the faults of all links, or of the links of some nodes.
+    """Remove the faults of links and disks, of all nodes or of some.
 
     This waits until the running nodes have caught up. If too few nodes run for a majority, or the
     remaining faults keep a node from the leader, a warning names the command that helps.
@@ -246,8 +309,11 @@ def run_heal(call: CommandCall) -> None:
     """
     healed = control.heal(call.paths, call.options.nodes, wait=not call.options.no_wait)
     warnings = _report_healed(call.console, healed, "there is no such fault")
+    before, disks = healed.change.before.disk_maps(), healed.change.after.disk_maps()
+    mended_disks = {name: rule for name, rule in before.items() if name not in disks}
     call.console.document(
-        mended=as_json(healed.removed),
+        mended={**as_json(healed.removed), "disks": mended_disks},
+        disks=disks,
         **as_json(healed.left),
         leader=healed.view.leader,
         term=healed.view.term,
@@ -262,13 +328,12 @@ def _report_healed(console: Console, healed: HealResult, why_nothing: str) -> li
     if not healed.has_ended_faults:
         console.say(f"nothing to do: {why_nothing}")
         return []
-    nodes = [node.name for node in healed.view.nodes]
-    if healed.left:
+    if remaining := healed.change.after.describe():
         console.say("healed; remaining faults:")
-        for line in _in_force(healed.left, nodes):
+        for line in remaining:
             console.say(f"  {line}")
     else:
-        console.say("healed: no link has a fault")
+        console.say("healed: no link or disk has a fault")
     if healed.obstacle is not None:
         return warn(console, healed.obstacle)
     leader, term = healed.view.leader, healed.view.term
@@ -285,7 +350,7 @@ def _report_healed(console: Console, healed: HealResult, why_nothing: str) -> li
 
 @command()
 def run_faults(call: CommandCall) -> None:
-    """List the faults of links, and how many messages they have affected.
+    """List the faults of links and disks, and how many messages they have affected.
 
     Examples:
         bin/cluster faults
@@ -293,14 +358,20 @@ def run_faults(call: CommandCall) -> None:
     """
     seen = control.read_links(call.paths)
     console = call.console
-    lines = _in_force(seen.links, [node.name for node in seen.view.nodes])
-    for line in lines or ["no link has a fault"]:
+    lines = seen.faults.describe()
+    for line in lines or ["no link or disk has a fault"]:
         console.say(line)
-    if lines:
+    if seen.links:
         told = ", ".join(f"{count:,} {what}" for what, count in seen.frames.items() if count)
         console.say(f"  messages affected since the nodes started: {told or 'none'}")
-        console.say(f"  {PROGRAM} heal   removes all faults of links")
-    console.document(**as_json(seen.links), frames=seen.frames, unreached=seen.unreached)
+    if lines:
+        console.say(f"  {PROGRAM} heal   removes all faults of links and disks")
+    console.document(
+        **as_json(seen.links),
+        disks=seen.faults.disk_maps(),
+        frames=seen.frames,
+        unreached=seen.unreached,
+    )
 
 
 def _in_force(links: LinkState, nodes: list[str]) -> list[str]:

@@ -40,6 +40,7 @@ from ..processes.process import Extension, command_line, processes_of_run, termi
 from ..processes.runs import Run, belongs_to, find_runs, run_in
 from ..supervision.supervisor import GATEWAY_STOP_SECONDS, Supervisor
 from .final_snapshots import take_final_snapshots
+from .link_rules import heal_disks
 
 GRACE_SECONDS = 5.0
 """Time for a node to transfer the leadership, sync its log and end, before it gets SIGKILL."""
@@ -215,6 +216,7 @@ def end_run(
     if wipe:
         require_disposable(paths, run_id=state.run_id)
     deleted = describe_wipe(paths, state) if wipe else ""
+    heal_disks(paths)
     extend: Extension = list
     if run is not None and is_memory_needed and not wipe:
         _warn_of_loss(run, state, notify)

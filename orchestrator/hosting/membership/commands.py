@@ -7,11 +7,13 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
+from raftcache.common.text.names import join_names
+
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.operation import NewNode, Notify, Operation, names_in
 from ...admin.membership.transfer import Transfer
 from ...admin.observe.view import ClusterView
-from ...errors import NoQuorum, OrchestratorError, TryAgain
+from ...errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
 from ..access import LocalAccess, observe_once, require_running
 from ..config.spec import Spec
 from ..folder.paths import Paths
@@ -92,6 +94,20 @@ class LocalOperation(Operation):
         missing = size - len(self.before)
         self.carry_out(*plan_addition(self.state, missing, f"scale {size}"), seconds=seconds)
 
+    def carry_out(
+        self,
+        change: MembershipChange,
+        records: Sequence[NodeRecord] = (),
+        *,
+        seconds: float | None = None,
+    ) -> None:
+        """Carry out a change. Only with ``seconds`` may it wait for an injected fault to end."""
+        new_nodes = [*change.added, *change.replaced]
+        if new_nodes and seconds is None and self.view.is_stalled(new_nodes):
+            why = f"{join_names(new_nodes)} could not catch up"
+            raise self.view.add_faults_to(TryAgain(f"`{change.words}` was not begun: {why}"))
+        super().carry_out(change, records, seconds=seconds)
+
     def _override_file(self) -> None:
         """Keep `up` from undoing this operation because of an earlier edit of ``nodes``."""
         self.state.nodes_in_file = read_nodes_in_file(self.paths, self.state)
@@ -132,7 +148,11 @@ def begin(
             before = operation.before
             operation = LocalOperation(paths, state, notify)
             operation.gone = set(before) - set(operation.before)
-        yield operation
+        try:
+            yield operation
+        except (TryAgain, NoQuorum, CheckFailed) as error:
+            operation.view.add_faults_to(error)
+            raise
         save(paths, state)
 
 
@@ -182,6 +202,8 @@ def _require_no_obstacle(change: MembershipChange, view: ClusterView) -> None:
     new_nodes = change.added + [name for name in change.replaced if name in change.cleared]
     if obstacle := view.obstacle(new_nodes):
         raise NoQuorum(obstacle.reason, hint=obstacle.remedy)
+    if view.is_stalled(new_nodes):
+        raise view.add_faults_to(NoQuorum("the nodes can't catch up"))
     if view.leader is None:
         raise NoQuorum("there is no leader")
 

@@ -140,7 +140,8 @@ def await_quiet(paths: Paths, state: ClusterState, seconds: float) -> None:
         if (members := effects.members()).quiet:
             return
     joining = ", ".join(member.id for member in members.members if member.joins)
-    raise Unfinished(
+    error = Unfinished(
         f"{joining or 'the restarted node'} has not become a voter within {seconds:g} s",
         hint=f"{PROGRAM} status   shows the state of all nodes",
     )
+    raise effects.observe().add_faults_to(error)

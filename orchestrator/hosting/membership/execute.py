@@ -17,7 +17,7 @@ from raftcache.common.text.program import PROGRAM
 from ...admin.cluster import PLANNED, Members, MembershipChange, NodeRecord
 from ...admin.membership.change import ChangeExecutor, Outcome
 from ...admin.observe.start_progress import StartProgress
-from ...errors import CheckFailed, Unfinished, UsageError
+from ...errors import CheckFailed, OrchestratorError, Unfinished, UsageError
 from ...progress import Deadline
 from ..folder.state import ClusterState
 from .effects import MembershipEffects
@@ -67,7 +67,7 @@ class LocalExecutor(ChangeExecutor):
         kept = self._apply(change)
         self._effects.update_gateway()
         if change.added or change.replaced:
-            self._await_votes(change, Deadline(seconds, LEARN_SECONDS))
+            self._await_votes(change, seconds)
         for name in change.removed:
             self._notify(f"{name} is removed, and its process has ended")
         members = self._effects.members()
@@ -146,10 +146,11 @@ class LocalExecutor(ChangeExecutor):
     def _remove_records(self, names: list[str]) -> None:
         self._state.nodes = [node for node in self._state.nodes if node.name not in names]
 
-    def _await_votes(self, change: MembershipChange, deadline: Deadline) -> None:
+    def _await_votes(self, change: MembershipChange, seconds: float | None) -> None:
         """Wait until all new nodes are voters and have caught up; report their progress."""
         new_nodes = [*change.added, *change.replaced]
         reported: set[str] = set()
+        deadline = Deadline(seconds, LEARN_SECONDS)
         progress = StartProgress(deadline, self._notify)
         while True:
             members = self._effects.members()
@@ -164,20 +165,25 @@ class LocalExecutor(ChangeExecutor):
             if progress.is_due:
                 progress.update(self._effects.observe(), waiting or new_nodes)
             if deadline.has_passed:
-                raise self._timed_out(change, waiting or new_nodes, deadline)
+                raise self._timed_out(change, waiting or new_nodes, f"within {deadline}")
+            if progress.is_stalled and seconds is None:
+                raise self._timed_out(change, waiting or new_nodes, "under an injected fault")
             time.sleep(POLL_SECONDS)
 
     def _timed_out(
-        self, change: MembershipChange, names: list[str], deadline: Deadline
-    ) -> Unfinished:
-        late = f"{join_names(names)} did not catch up within {deadline}; `{change.words}` continues"
-        said = [f"\n  | {line}" for name in names for line in self._effects.last_log_lines(name)]
+        self, change: MembershipChange, names: list[str], when: str
+    ) -> OrchestratorError:
+        late = f"{join_names(names)} did not catch up {when}; `{change.words}` continues"
+        view = self._effects.observe()
+        logged = [] if view.describe_faults() else names
+        said = [f"\n  | {line}" for name in logged for line in self._effects.last_log_lines(name)]
         undo = (
             f"{PROGRAM} remove {','.join(change.added)}   undoes it"
             if change.added
             else f"{PROGRAM} logs {','.join(names)}   shows more"
         )
-        return Unfinished(late + "".join(said), hint=f"{PROGRAM} up   waits for it again\n{undo}")
+        hint = f"{PROGRAM} up   waits for it again\n{undo}"
+        return view.add_faults_to(Unfinished(late + "".join(said), hint=hint))
 
     def _start_failed(self, change: MembershipChange, failed: dict[str, str]) -> CheckFailed:
         why = "\n".join(f"{name} does not start: {words}" for name, words in failed.items())

@@ -1,9 +1,17 @@
 """Describes the injected faults of disks."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from raftcache.common.text.names import in_order
+
+STALLING_DELAY_MS: Final = 10_000
+"""With this delay, the syncs of a start take about as long as a command waits for a node."""
+
+
+def is_stalling(rule: Mapping[str, Any]) -> bool:
+    """Return whether a rule may stop a node, instead of only slowing it down."""
+    return bool(rule.get("full") or rule.get("delay_ms", 0) >= STALLING_DELAY_MS)
 
 
 def describe_disk_rule(rule: Mapping[str, Any] | None) -> str:

@@ -79,6 +79,7 @@ class _NodeHistory:
         """When its new process began. The node may vote before it publishes its state."""
         self._alarms: dict[str, str] = {}
         self._client_faults = ""
+        self._disk_fault = ""
 
     def changes(self, node: NodeHealth, at_ms: float) -> Iterator[tuple[_Change, float]]:
         """Yield what is new about the node, with its time."""
@@ -91,7 +92,7 @@ class _NodeHistory:
         if not self.is_removed and not self._is_new:
             yield from self._process_changes(node, at_ms)
             if node.role is not None:
-                changes = [*self._alarm_changes(node), *self._client_changes(node)]
+                changes = [*self._alarm_changes(node), *self._fault_changes(node)]
                 yield from ((change, at_ms) for change in changes)
 
     def _process_changes(self, node: NodeHealth, at_ms: float) -> Iterator[tuple[_Change, float]]:
@@ -109,11 +110,16 @@ class _NodeHistory:
             yield (change, at_ms) if change else (_OUT_OF[before], self._starting_ms or at_ms)
         self._starting_ms = (self._starting_ms or at_ms) if node.state == "starting" else None
 
-    def _client_changes(self, node: NodeHealth) -> Iterator[_Change]:
+    def _fault_changes(self, node: NodeHealth) -> Iterator[_Change]:
         before, self._client_faults = self._client_faults, node.client_faults
         if node.client_faults != before:
             text = f"<-> clients: {node.client_faults or 'healed'}"
             yield _Change("disturbed" if node.client_faults else "healed", text, text)
+        before, self._disk_fault = self._disk_fault, node.disk_fault
+        if node.disk_fault != before:
+            text = f"a disk fault: {node.disk_fault}" if node.disk_fault else "a healthy disk again"
+            what = "disturbed" if node.disk_fault else "healed"
+            yield _Change(what, f"has {text}", f"have {text}")
 
     def _alarm_changes(self, node: NodeHealth) -> Iterator[_Change]:
         before = self._alarms

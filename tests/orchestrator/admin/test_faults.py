@@ -5,11 +5,11 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.admin.faults import FaultList, LinkFault, ProcessFault
+from orchestrator.admin.faults import DiskFault, FaultList, LinkFault, ProcessFault
 from orchestrator.admin.links import LinkState, cuts_around, describe_faults, rules_for
 from orchestrator.admin.selectors import Candidates
 from raftcache.monitoring.health.links import cuts_between
-from raftcache.protocol.fault_rules import DELAY_MS_MAX, FaultRule
+from raftcache.protocol.fault_rules import DELAY_MS_MAX, DiskRule, FaultRule
 from tests.support.effort import scaled
 from tests.support.fault_model import Drawn, Model, draw_fault
 
@@ -176,3 +176,19 @@ def test_rules_equal_the_model_after_any_faults_undos_and_new_nodes(seed: int) -
 
         links = faults.link_state()
         model.assert_matches({name: rules_for(links, name) for name in model.nodes})
+
+
+def test_disk_has_the_last_command_and_all_steps():
+    faults = FaultList(nodes=("n1", "n2"))
+    for fault in (
+        DiskFault(rule=DiskRule(delay_ms=5), names=("n1",), id="play-1", is_step=True),
+        DiskFault(rule=DiskRule(delay_ms=20), names=("n1", "n2")),
+        DiskFault(rule=DiskRule(full=True), names=("n1",), id="timed"),
+    ):
+        faults = faults.with_disk_fault(fault)
+
+    assert faults.describe() == ["disk of n1: full, delay 5 ms", "disk of n2: delay 20 ms"]
+    assert faults.without("timed").disk_rules()["n1"] == DiskRule(delay_ms=25)
+    assert faults.healed(["n1"], "play-").disk_rules()["n1"] == DiskRule(full=True)
+    assert faults.with_nodes(["n2", "n3"]).disk_rules().keys() == {"n2"}
+    assert not faults.healed(faults.nodes)

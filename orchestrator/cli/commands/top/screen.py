@@ -25,7 +25,7 @@ KEYS = (
     ("p", "pause", "pause its process"),
     ("r", "resume", "resume its process"),
     ("i", "isolate", "cut its links to all other nodes"),
-    ("h", "heal", "remove the faults of all links"),
+    ("h", "heal", "remove the faults of all links and disks"),
     ("t", "make leader", "transfer the leadership to the node"),
     ("l", "log", "show its log instead of the events, or the events again"),
 )

@@ -153,8 +153,8 @@ class Edits:
             return "a restart would risk the data in memory"
         if self._seen.starts_other_build or self._other_builds().keys() - {GATEWAY}:
             return "a restart would change the build"
-        if self._has_cut_links():
-            return "links between the nodes are cut"
+        if fault := self._injected_fault():
+            return fault
         return "another edit needs a restart of the whole cluster" if self._postponed else ""
 
     def _is_stuck_and_expendable(self, name: str) -> bool:
@@ -178,15 +178,20 @@ class Edits:
         if not (nodes or self._not_restarted):
             return _UP
         remedy = restart_of_nodes(state)
-        heal = ["heal"] if self._has_cut_links() else []
+        heal = ["heal"] if self._injected_fault() else []
         return remedy._replace(commands=(*heal, *remedy.commands))
 
     def _other_builds(self) -> dict[str, str | None]:
         builds = self._seen.builds.items()
         return {name: build for name, build in builds if build != self._request.build}
 
-    def _has_cut_links(self) -> bool:
-        return self._seen.view is not None and bool(self._seen.view.diagnose().cuts)
+    def _injected_fault(self) -> str:
+        """Name the injected fault that may keep a restarted node from catching up, if any."""
+        if (view := self._seen.view) is None:
+            return ""
+        if view.diagnose().cuts:
+            return "links between the nodes are cut"
+        return "disks have injected faults" if view.is_stalled(view.disk_faults) else ""
 
     def _size_and_speed(self) -> Iterator[Refusal]:
         request, state = self._request, self._state

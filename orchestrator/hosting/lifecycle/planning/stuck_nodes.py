@@ -70,6 +70,8 @@ class StuckNodes:
         self.is_decided = stuck == late and serves == self.is_serving and not may_last
         if view.obstacle():  # The nodes that answer lack a majority, and no restart changes that.
             stuck = [name for name in stuck if name not in view.statuses]
+        if disks := view.disk_faults:  # No edit cures an injected fault.
+            stuck = [name for name in stuck if serves and name not in disks]
         # Without a leader, the other nodes may just be waiting for a node that makes progress.
         self.stuck = stuck if serves or self.is_decided else []
         return view

@@ -1,0 +1,105 @@
+"""`disk`, and the commands that wait for a node with an injected fault."""
+
+import pytest
+
+from orchestrator.admin.observe import start_progress
+from orchestrator.errors import TryAgain
+from orchestrator.hosting.cluster import Cluster
+from orchestrator.hosting.lifecycle import disk_control
+from orchestrator.hosting.lifecycle.stop import stop_cluster
+from tests.support.shell import BOUND_S, cluster_in
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.processes
+
+YAML = "base_port: auto\nchaos: {enabled: true}\n"
+SLOW = {"delay_ms": 5, "full": False}
+
+
+@pytest.fixture(scope="module")
+def shell(tmp_path_factory):
+    with cluster_in(tmp_path_factory.mktemp("disks"), YAML) as shell:
+        yield shell
+
+
+@pytest.fixture
+def cluster(shell):
+    found = Cluster.at(shell.folder / "cluster.yaml")
+    found.up(seconds=BOUND_S)
+    yield found
+    (shell.folder / "cluster.yaml").write_text(YAML)
+    shell("heal")
+
+
+def test_faults_overlap_and_outlast_a_replacement(shell, cluster):
+    shell.document("disk", "n1,n2", "--delay", "5ms")
+    assert shell.document("disk", "n2", "--full", "--for", "1ms")["disks"]["n2"]["full"]
+    assert shell.document("faults")["disks"] == {"n1": SLOW, "n2": SLOW}
+    assert shell.document("heal", "n1")["mended"]["disks"] == {"n1": SLOW}
+    cluster.wait("ready", seconds=BOUND_S)
+
+    shell.document("replace", "n2")
+
+    code, out, _ = shell("status")
+    assert code != 0
+    assert "disk of n2: delay 5 ms" in out
+
+
+@pytest.mark.usefixtures("cluster")
+def test_bad_values_change_nothing(shell):
+    for words in ("n1", "n1 --delay 0ms", "n1 --delay 2m", "n1,n9 --full", "gateway --full"):
+        assert shell("disk", *words.split())[0] == 64
+    assert not shell.document("faults")["disks"]
+
+
+@pytest.mark.usefixtures("cluster")
+def test_a_fault_without_effect_is_refused(shell, monkeypatch):
+    read_links = disk_control.read_links
+
+    def from_older_nodes(*arguments):
+        network = read_links(*arguments)
+        network.replies["n1"] = {"ok": True, "rules": []}
+        return network
+
+    monkeypatch.setattr(disk_control, "read_links", from_older_nodes)
+    assert "the release on n1" in shell("disk", "all", "--full")[2]
+    monkeypatch.setattr(disk_control, "MEMORY", "fsync")
+    assert "durability: memory" in shell("disk", "n2", "--full")[2]
+    assert not shell.document("faults")["disks"]
+
+
+@pytest.mark.parametrize("fault", ["isolate n3", "disk n3 --full", "disk n3 --delay 1m"])
+def test_a_stalled_node_is_not_replaced(shell, cluster, fault):
+    pid = cluster.status().node("n3").pid
+    shell.document(*fault.split())
+
+    code, _, err = shell("replace", "n3")
+
+    assert code != 0
+    assert "bin/cluster heal" in err
+    assert cluster.status().node("n3").pid == pid
+
+
+def test_a_stalled_start_names_the_fault_and_keeps_the_edit(shell, cluster, monkeypatch):
+    cluster.kill("n3", wait=False)
+    shell.document("disk", "n3", "--delay", "1m")
+    (shell.folder / "cluster.yaml").write_text(YAML + "storage: {segment: 2MiB}\n")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(start_progress, "STALLED_SECONDS", 0)
+        with pytest.raises(TryAgain, match="disk of n3: delay 60000 ms") as raised:
+            cluster.up()
+        assert "previous settings" not in raised.value.message
+        with pytest.raises(TryAgain, match="disk of n3"):
+            cluster.start()
+
+    cluster.heal()
+    assert cluster.start(seconds=BOUND_S) == []
+    wait_until(lambda: cluster.status().ready)
+
+
+def test_down_heals_the_disks_first(shell, cluster):
+    shell.document("disk", "all", "--delay", "1m")
+    shell("set", "key", "value", "--timeout", "100ms")
+
+    assert stop_cluster(cluster.paths).killed == 0
