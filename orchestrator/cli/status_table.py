@@ -47,8 +47,10 @@ def view_as_json(view: ClusterView) -> dict[str, Any]:
     nodes = [_with_memory_bytes(node) for node in view.nodes]
     for node in nodes:
         del node["voter"], node["lost_state"], node["is_volatile"]
+    fields = msgspec.structs.asdict(view)
+    del fields["listed_disk_faults"]
     return {
-        **msgspec.structs.asdict(view),
+        **fields,
         "nodes": nodes,
         "health": view.health,
         "trusted_keys_differ": list(view.differing_keys),

@@ -233,13 +233,16 @@ def _new_fault(call: CommandCall) -> Iterator[str]:
     console = call.console
     duration = call.options.duration
     fault_id = "" if duration is None else new_fault_id()
+    was_injected = False
 
     def undo() -> None:
         healed = control.undo(call.paths, fault_id)
-        _report_healed(console, healed, "another command has healed or replaced the fault")
+        if was_injected or healed.has_ended_faults:
+            _report_healed(console, healed, "another command has healed or replaced the fault")
 
     with undone_after(duration, undo):
         yield fault_id
+        was_injected = True
         if duration is None:
             console.say(f"  {PROGRAM} heal   removes all faults of links and disks")
 

@@ -8,6 +8,7 @@ from textwrap import wrap
 
 import msgspec
 
+from raftcache.monitoring.health.disks import describe_disks
 from raftcache.monitoring.health.load import Load, LoadStats
 from raftcache.monitoring.health.model import Health, NodeHealth
 
@@ -171,7 +172,8 @@ class Screen(msgspec.Struct, kw_only=True):
 
     def _problems(self, width: int) -> list[Part]:
         queues = self.usage.queues
-        text = "; ".join(self.health.headlines(queues.problems if queues else ()))
+        disks = describe_disks({node.id: node.disk_fault for node in self.health.nodes})
+        text = "; ".join([*self.health.headlines(queues.problems if queues else ()), *disks])
         lines = wrap(text, width, max_lines=_PROBLEM_LINES_MAX, placeholder="…")
         return [Part(line, "warning") for line in lines]
 
