@@ -9,18 +9,20 @@ SIGKILL, this module runs as a program in a second process, and cleans up.
 """
 
 import json
+import os
 import shutil
 import sys
 import tempfile
 import time
+import warnings
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from raftcache.client.client_key import KEY_VARIABLE
-from raftcache.client.discovery import ENDPOINTS_VARIABLE
+from raftcache.client.discovery import ENDPOINTS_VARIABLE, temporary_folders
 from raftcache.common.formats.redis_databases import job_databases_of
 
 from ..admin.cluster import NodeRecord
@@ -35,9 +37,12 @@ from ..errors import (
     UsageError,
 )
 from .cluster import Cluster
-from .config import FILE_NAME, FILE_VARIABLE
+from .config import FILE_NAME, FILE_VARIABLE, STATE_NAME
 from .config.cluster_file import parse_spec, read_spec
-from .config.spec import NODES_MAX, PORT_BAND, REDIS_OFFSET
+from .config.spec import GATEWAY_OFFSET, NODES_MAX, PORT_BAND, REDIS_OFFSET
+from .config.temporary_settings import checked_settings
+from .folder.logs import in_order_of_time, last_lines_with_crashes, logging_programs
+from .folder.paths import Paths
 from .folder.state import first_nodes, load, locked, port_offsets, save
 from .lifecycle.cleanup import CleanupStack
 from .lifecycle.stop import stop_cluster
@@ -45,6 +50,7 @@ from .processes.child_environment import JOB_URL, REDIS_URL
 from .processes.ports import PortReservation, is_free, reserve_ports
 from .processes.watchdog import Watchdog
 from .supervision import gateway
+from .supervision.reaping import reaping_supervisor
 
 NODES = 3
 UP_SECONDS_MAX = 60.0
@@ -57,7 +63,8 @@ JOB_SETTINGS = {"never_evict": [15], "max_job_percent": 50}
 """The job database of the shipped cluster.yaml, for the section `cache`."""
 _PORT_FAILURES = (PortInUse, RefusedToStart, EndedAtStart)
 """How a start can fail if another program has taken a port."""
-_CHAOS = "chaos: {enabled: true}\n"
+_NOTE_LINES = 10
+_NOTE_COLUMNS = 200
 _REMOVE_ATTEMPTS = 5
 
 
@@ -86,6 +93,8 @@ class TemporaryCluster(CleanupStack):
         super().__init__(signals=signals)
         self.keep = False
         """Set this to keep the folder with logs and data."""
+        self.logs: Path | None = None
+        """Set this before the block, to copy the logs to that folder at its end."""
         self.folder = Path(tempfile.mkdtemp(prefix=prefix))
         """The folder with cluster.yaml, logs and data."""
         self._size = nodes
@@ -213,7 +222,8 @@ class TemporaryCluster(CleanupStack):
             shutil.rmtree(self.folder, ignore_errors=True)
 
     def _stop(self, *, wipe: bool) -> None:
-        with suppress(NoCluster):  # it was never started
+        # NoCluster: it was never started.
+        with suppress(NoCluster), reaping_supervisor(self.cluster.paths):
             if leftovers := stop_cluster(
                 self.cluster.paths, wipe=wipe, at_once=True
             ).leftovers.found:
@@ -222,35 +232,98 @@ class TemporaryCluster(CleanupStack):
     def __enter__(self) -> Self:
         """Install the signal handlers, and start the second process."""
         super().__enter__()
-        program = [__name__, str(self.folder)]
+        program = [__name__, str(self.folder), *([str(self.logs)] if self.logs else [])]
         self.callback(self._end, Watchdog(program, new_session=True))
         return self
 
     def _end(self, watchdog: Watchdog) -> None:
         """Stop the cluster. If that is interrupted, the second process does it."""
+        if not watchdog.is_ours:
+            return  # A forked child leaves the cluster to its parent.
+        problem = _copy_logs(self.cluster.paths, self.logs) if self.logs else ""
         try:
             self.down()
         except Exception:
             watchdog.dismiss()
             raise
         watchdog.dismiss()
+        if problem:
+            warnings.warn(problem, stacklevel=1)
 
     def _first_nodes(self, count: int) -> list[NodeRecord]:
         return first_nodes(self._claim.host, self._claim.base, count)
 
 
 @contextmanager
-def temporary_cluster(nodes: int = NODES) -> Iterator[Cluster]:
+def temporary_cluster(
+    nodes: int = NODES, *, settings: Mapping[str, Any] | None = None, logs: str | Path | None = None
+) -> Iterator[Cluster]:
     """Start an empty :class:`Cluster` on free ports, for a ``with`` block.
 
     Leaving the block closes its clients, stops its nodes and deletes its data. If the script is
-    killed, a second process does that.
+    killed, a second process does that. An exception gets a note with the cluster's last events.
+
+    ``settings`` has sections of cluster.yaml, such as ``{"gateway": {"redis": "auto"}}``. At the
+    end, the logs are copied to the folder ``logs``, where they replace files of the same names.
     """
     if type(nodes) is not int or not 1 <= nodes <= NODES_MAX:
         raise UsageError(f"nodes={nodes!r}: expected a number from 1 to {NODES_MAX}")
-    with TemporaryCluster(nodes, signals=False) as site, site.cluster as cluster:
+    shape = "" if settings is None else _shape_of(checked_settings(settings))
+    log_folder = None if logs is None else _make_log_folder(logs)
+    site = TemporaryCluster(nodes, shape=shape, signals=False)
+    site.logs = log_folder
+    with site, site.cluster as cluster:
         site.up()
-        yield cluster
+        temporary_folders.add(site.folder)
+        site.callback(temporary_folders.discard, site.folder)
+        try:
+            yield cluster
+        except BaseException as error:
+            with suppress(OSError):
+                error.add_note(_last_events(cluster.paths, log_folder))
+            raise
+
+
+def _shape_of(settings: dict[str, Any]) -> str:
+    """Return lines of cluster.yaml. A gateway gets a job database, as with `run --gateway`."""
+    defaults: dict[str, Any] = {"limits": {"clients": CLIENTS}, "chaos": {"enabled": True}}
+    if settings.get("gateway") and "never_evict" not in (settings.get("cache") or {}):
+        defaults["cache"] = JOB_SETTINGS
+    merged = {name: values | (settings.get(name) or {}) for name, values in defaults.items()}
+    items = (settings | merged).items()
+    return "".join(f"{name}: {json.dumps(value, ensure_ascii=False)}\n" for name, value in items)
+
+
+def _make_log_folder(logs: object) -> Path:
+    """Create the folder for the logs, and check at once that it takes files."""
+    if not isinstance(logs, str | os.PathLike) or not logs:
+        raise UsageError(f"logs={logs!r}: expected the path of a folder")
+    try:
+        folder = Path(logs).absolute()
+        folder.mkdir(parents=True, exist_ok=True)
+        tempfile.TemporaryFile(dir=folder).close()
+    except (OSError, ValueError) as error:
+        raise UsageError(f"logs={str(logs)!r}: expected a writable folder: {error}") from None
+    return folder
+
+
+def _copy_logs(paths: Paths, folder: Path) -> str:
+    """Copy the logs. A problem is returned, because it must not prevent the clean-up."""
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        for file in paths.logs.glob("*.*"):
+            with suppress(FileNotFoundError):  # It was just rotated.
+                shutil.copyfile(file, folder / file.name)
+    except OSError as error:
+        return f"the logs of the temporary cluster could not be copied to {folder}: {error}"
+    return ""
+
+
+def _last_events(paths: Paths, log_folder: Path | None) -> str:
+    logs = last_lines_with_crashes(paths, logging_programs(paths), _NOTE_LINES)
+    lines = [f"  {name}: {line}"[:_NOTE_COLUMNS] for name, line in in_order_of_time(logs)]
+    rest = f"all logs: {log_folder}" if log_folder else "logs=FOLDER keeps all logs"
+    return "\n".join([f"last events of the temporary cluster ({rest}):", *lines[-_NOTE_LINES:]])
 
 
 def with_job_database(shape: str) -> str:
@@ -261,16 +334,17 @@ def with_job_database(shape: str) -> str:
 
 def _settings(nodes: int, clients: int, shape: str) -> str:
     """Return the text of cluster.yaml, without the ports."""
-    has_limits = any(line.startswith("limits:") for line in shape.splitlines())
-    limits = "" if has_limits else f"limits: {{clients: {clients}}}\n"
-    return f"cluster: throwaway\nnodes: {nodes}\n{limits}{_CHAOS}{shape}"
+    given = {line.partition(":")[0] for line in shape.splitlines()}
+    limits = f"{{clients: {clients}}}"
+    own = {"cluster": "throwaway", "nodes": nodes, "limits": limits, "chaos": "{enabled: true}"}
+    return "".join(f"{name}: {own[name]}\n" for name in own if name not in given) + shape
 
 
 def _write_file(folder: Path, nodes: int, text: str) -> PortReservation:
     """Write cluster.yaml with these settings and free ports; return their reservation."""
     host = parse_spec(text.encode()).spec.host
     start = zlib.crc32(bytes(folder))
-    claim = reserve_ports(host, [*port_offsets(nodes), REDIS_OFFSET], start=start)
+    claim = reserve_ports(host, [*port_offsets(nodes), REDIS_OFFSET, GATEWAY_OFFSET], start=start)
     if claim is None:
         raise BadConfiguration("found no free range of ports on this host")
     (folder / FILE_NAME).write_text(f"{text}base_port: {claim.base}\n")
@@ -279,7 +353,9 @@ def _write_file(folder: Path, nodes: int, text: str) -> PortReservation:
 
 def main(arguments: list[str]) -> int:
     """Remove a temporary cluster whose owner was killed; return 0 if nothing is left of it."""
-    (folder,) = map(Path, arguments)
+    folder, *logs = map(Path, arguments)
+    if logs:
+        _copy_logs(Paths(folder / STATE_NAME, None), logs[0])
     for attempt in range(_REMOVE_ATTEMPTS):
         time.sleep(0.2 * attempt)
         try:

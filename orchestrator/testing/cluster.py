@@ -13,9 +13,9 @@ from raftcache.client import Client, RequestError
 
 from ..errors import OrchestratorError, UsageError
 from ..hosting.cluster import Cluster
+from ..hosting.folder.fault_file import FaultFile
 from ..hosting.folder.logs import last_lines
 from ..hosting.lifecycle import process_control
-from ..hosting.processes.child_environment import child_environment
 from ..hosting.readiness import READY_SECONDS_MAX
 from ..hosting.temporary import TemporaryCluster
 from .recording import Recordable, Recording, RecordingClient, assert_linearizable
@@ -32,7 +32,12 @@ class RaftCluster(Cluster):
 
     partition = Cluster.partition  # Comparisons of APIs take an inherited one for `str.partition`.
 
-    def __init__(self, site: TemporaryCluster, evidence: Path) -> None:
+    def __init__(
+        self,
+        site: TemporaryCluster,
+        evidence: Path,
+        on_new_members: Callable[[], None] = lambda: None,
+    ) -> None:
         """Use a running cluster. Histories with violations are written to ``evidence``."""
         super().__init__(site.cluster.paths)
         self.options = site.cluster.options
@@ -42,6 +47,7 @@ class RaftCluster(Cluster):
         """The folder of cluster.yaml, the logs and the data, while the cluster runs."""
         self._site = site
         self._evidence = evidence
+        self._on_new_members = on_new_members
         self._endpoints = dict(site.endpoints)
         self._recording = Recording()
         self._recorders = 0
@@ -50,15 +56,7 @@ class RaftCluster(Cluster):
 
     def __repr__(self) -> str:
         """Tell which nodes there are, and where."""
-        return f"<{type(self).__name__} of {', '.join(self._endpoints)} in {self.folder}>"
-
-    @property
-    def environment(self) -> dict[str, str]:
-        """This process's environment with ``RAFTCACHE_ENDPOINTS``, for services that you start.
-
-        In this environment, `bin/cluster` uses this cluster, too.
-        """
-        return child_environment(self._site.environment)
+        return f"<{type(self).__name__} of {', '.join(self.nodes)} in {self.folder}>"
 
     @property
     def redis_url(self) -> str:
@@ -129,7 +127,7 @@ class RaftCluster(Cluster):
         self._recording = Recording()
         self._recorders = 0
         view = self.status()
-        if self._actions or not view.ready or view.faults:
+        if self._actions or not view.ready or view.faults or FaultFile(self.paths).faults:
             self.heal()
             self.resume()
             # This gives no warning, because the next line fails.
@@ -167,7 +165,12 @@ class RaftCluster(Cluster):
         return "\n".join(lines)
 
     def _endpoints_by_node(self) -> dict[str, str]:
+        with suppress(OrchestratorError, OSError):  # A deleted cluster keeps its last nodes.
+            self._endpoints = super()._endpoints_by_node()
         return self._endpoints
+
+    def _follow_members(self) -> None:
+        self._on_new_members()
 
     def _key_file(self) -> str:
         return ""  # RAFTCACHE_KEY is the credential for another cluster

@@ -119,10 +119,10 @@ class Pool:
         return cluster
 
     def give_back(self, shape: Shape, cluster: RaftCluster) -> None:
-        """Heal a cluster for the next test. Stop it if that fails."""
+        """Heal a cluster for the next test. Stop it if that fails, or if it has other nodes."""
         cluster.close_clients()
         self._current.end(cluster)
-        if shape.fresh or shape in self._idle:
+        if shape.fresh or shape in self._idle or not self._has_first_nodes(cluster):
             self.stop(cluster)
             return
         try:
@@ -132,6 +132,10 @@ class Pool:
             return
         self._idle[shape] = cluster
         self.stop_idle(kept=IDLE_MAX)
+
+    def _has_first_nodes(self, cluster: RaftCluster) -> bool:
+        nodes = list(zip(cluster.nodes, cluster.endpoints, strict=False))
+        return cluster in self._living and nodes == list(self._living[cluster].endpoints.items())
 
     def stop_idle(self, *, kept: int = 0) -> None:
         """Stop the clusters that no test uses, except the ``kept`` most recently used ones."""
@@ -154,7 +158,7 @@ class Pool:
         except BaseException:
             site.__exit__(None, None, None)
             raise
-        cluster = RaftCluster(site, self._evidence)
+        cluster = RaftCluster(site, self._evidence, self._current.choose)
         self._living[cluster] = site
         self._current.begin(cluster)
         return cluster

@@ -25,6 +25,8 @@ _ADVICE: Final = (
     if CAN_RUN_CLUSTER
     else ADVICE_FOR_WINDOWS
 )
+temporary_folders: Final[set[Path]] = set()
+"""The clusters that ``temporary_cluster`` runs in this process, for the advice in errors."""
 
 
 class _Node(msgspec.Struct):
@@ -88,8 +90,17 @@ def _find_state_file(folder: str | Path | None) -> Path:
             return parent / _STATE
     raise NoLocalCluster(
         f"{ENDPOINTS_VARIABLE} is not set, and neither {start} nor a folder above it has a cluster"
-        f" (.cluster/): {_ADVICE}"
+        f" (.cluster/): {_advice()}"
     )
+
+
+def _advice() -> str:
+    if temporary_folders:
+        return (
+            "to reach the temporary cluster, use cluster.client(), or start your program with"
+            " env=cluster.environment"
+        )
+    return _ADVICE
 
 
 def _may_be_file(path: Path) -> bool:
@@ -127,7 +138,7 @@ def _running_cluster(file: Path) -> _Cluster:
         raise_if_interruption(error)
         raise NoLocalCluster(f"{file} can't be read as the state of a cluster: {error}") from error
     if not found.run_id or not _is_running(found.supervisor, file.parent / "run"):
-        raise NoLocalCluster(f"the cluster of {file.parent.parent} is not running: {_ADVICE}")
+        raise NoLocalCluster(f"the cluster of {file.parent.parent} is not running: {_advice()}")
     return found
 
 

@@ -41,6 +41,16 @@ def test_the_programs_of_a_page_run(name: str, raft_cluster: RaftCluster, tmp_pa
     assert done.returncode == 0, done.stderr
 
 
+def test_the_script_for_ci_runs(tmp_path: Path) -> None:
+    page = ROOT / "docs/guides/testing-your-service.md"
+    [script] = [text for text in programs(page) if "temporary_cluster" in text]
+    environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+
+    subprocess.run([sys.executable, "-c", script], cwd=tmp_path, env=environment, check=True)
+
+    assert (tmp_path / "cluster-logs/n1.log").read_text()
+
+
 @pytest.fixture
 def req_client(raft_cluster: RaftCluster) -> dict[str, Any]:
     """Run the client of the protocol page, with the leader as its first node; return its names."""

@@ -1,13 +1,51 @@
 """Combines the settings of a user's cluster.yaml with those of a temporary cluster."""
 
+import json
+import os
+import re
+from collections import abc
 from pathlib import Path
+from typing import Any
 
-from ...errors import BadConfiguration
+from ...errors import BadConfiguration, UsageError
 from .cluster_file import parse_spec
 from .validation import parse_file, read_file
 from .yaml_tree import Mapping, Mark, Node, to_flow_style
 
 _SECTIONS_FROM_FILE = ("limits", "cache", "raft")
+_REFUSED = {
+    "nodes": "pass it as temporary_cluster(nodes=5)",
+    "base_port": "a temporary cluster chooses free ports",
+    "hosts": "a temporary cluster runs on this host",
+}
+
+
+def checked_settings(settings: object) -> dict[str, Any]:
+    """Check the argument ``settings`` like a cluster.yaml; return a copy with the types of JSON."""
+    expected = 'expected sections of cluster.yaml, such as {"raft": {"heartbeat": "20ms"}}'
+    if not isinstance(settings, abc.Mapping):
+        raise UsageError(f"settings={settings!r}: {expected}")
+    for name, reason in _REFUSED.items():
+        if name in settings:
+            raise UsageError(f"settings: leave out `{name}`: {reason}")
+    try:
+        data = json.dumps(settings, ensure_ascii=False, default=_as_json).encode()
+    except (TypeError, ValueError) as error:
+        raise UsageError(f"settings: {error}; {expected}") from None
+    try:
+        parse_spec(data, "settings")  # JSON is valid YAML.
+    except BadConfiguration as error:
+        without_positions = re.sub(r"(?m)^settings:\d+:\d+", "settings", error.message)
+        raise BadConfiguration(without_positions, hint=error.hint) from None
+    return dict(json.loads(data))
+
+
+def _as_json(value: object) -> object:
+    if isinstance(value, abc.Mapping):
+        return dict(value)
+    if isinstance(value, os.PathLike):
+        return str(Path(value).absolute())
+    raise TypeError(f"{value!r} is not allowed")
 
 
 def with_settings_of(file: Path, shape: str) -> str:

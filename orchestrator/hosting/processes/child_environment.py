@@ -12,6 +12,7 @@ FENCE_KEY = "RAFTCACHE_FENCE_KEY"
 FENCE_CREATE_REV = "RAFTCACHE_FENCE_CREATE_REV"
 REDIS_URL = "RAFTCACHE_REDIS_URL"
 JOB_URL = "RAFTCACHE_JOB_URL"
+HTTP_URL = "RAFTCACHE_HTTP_URL"
 
 
 def child_environment(variables: Mapping[str, str]) -> dict[str, str]:
@@ -21,6 +22,6 @@ def child_environment(variables: Mapping[str, str]) -> dict[str, str]:
     inner = variables.get(ENDPOINTS_VARIABLE, outer)
     # `lock` and `run` set FILE_VARIABLE. Without it, the variables are the user's own.
     if FILE_VARIABLE in inherited and set(outer.split(",")).isdisjoint(inner.split(",")):
-        for name in (FENCE_KEY, FENCE_CREATE_REV, REDIS_URL, JOB_URL):
+        for name in (FENCE_KEY, FENCE_CREATE_REV, REDIS_URL, JOB_URL, HTTP_URL):
             inherited.pop(name, None)
     return {**inherited, **variables}

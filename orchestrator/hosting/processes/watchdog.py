@@ -1,5 +1,6 @@
 """Runs a program after this process was killed, so that no `finally` has run."""
 
+import os
 import signal
 import subprocess
 
@@ -8,6 +9,18 @@ from raftcache.common.system.signal_state import is_pending, waiting_command
 
 from .environment import program_environment
 from .process import JOB_VARIABLE
+
+_waiting: "set[subprocess.Popen[bytes]]" = set()
+
+
+def _close_inherited_pipes() -> None:
+    """Keep a forked child from holding the pipes open after the end of its parent."""
+    while _waiting:
+        if pipe := _waiting.pop().stdin:
+            pipe.close()
+
+
+os.register_at_fork(after_in_child=_close_inherited_pipes)
 
 
 class Watchdog:
@@ -36,8 +49,14 @@ class Watchdog:
                 stderr=subprocess.DEVNULL,
                 start_new_session=new_session,
             )
+            _waiting.add(self._process)
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+    @property
+    def is_ours(self) -> bool:
+        """Whether it waits for the end of this process; False in a forked child."""
+        return self._process in _waiting
 
     def has_received(self, number: int) -> bool:
         """Return whether this signal was sent to the watchdog; True if that is unknown."""
@@ -45,5 +64,6 @@ class Watchdog:
 
     def dismiss(self) -> None:
         """Stop the watchdog, so that the program does not run when this process ends."""
+        _waiting.discard(self._process)
         self._process.kill()
         self._process.communicate()

@@ -1,10 +1,15 @@
 """The public `Cluster`, as a script uses it."""
 
 import inspect
+import os
+import pickle
 import subprocess
 import sys
 from functools import partial
+from pathlib import Path
 
+import msgspec
+import psutil
 import pytest
 import raftcache_orchestrator
 from raftcache_orchestrator import Cluster, Failover, NoCluster, UsageError, temporary_cluster
@@ -14,9 +19,11 @@ from orchestrator.cli.dispatch import build_parser, find_command
 from orchestrator.cli.registry import GROUPS
 from orchestrator.hosting.lifecycle import link_control
 from orchestrator.testing import RaftCluster
+from orchestrator.testing.pool import Shape
+from raftcache import Client
 from raftcache.protocol.fault_rules import FaultRule
 from tests.support.paths import ROOT
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 pytest_plugins = ["orchestrator.testing"]
 
@@ -49,7 +56,7 @@ def stopped(tmp_path):
 
 @pytest.mark.completeness
 def test_every_command_for_faults_is_tested():
-    assert {"faults", *FAULTS, *(undo for _, undo in FAULTS.values())} == set(VERBS)
+    assert {"faults", "disk", *FAULTS, *(undo for _, undo in FAULTS.values())} == set(VERBS)
 
 
 @pytest.mark.completeness
@@ -61,7 +68,7 @@ def test_every_option_of_a_fault_is_a_parameter(verb):
         return {action.dest for action in build_parser(verb, find_command(verb))._actions}
 
     options = options_of(verb) - options_of("faults") - {"duration"}
-    if verb not in FAULTS:
+    if verb not in {*FAULTS, "disk"}:
         options -= {"no_wait"}
     parameters = inspect.signature(getattr(Cluster, verb)).parameters
 
@@ -152,6 +159,141 @@ def test_a_temporary_cluster_ends_only_with_its_own_block(monkeypatch):
     assert not folders[0].exists()
 
 
+@pytest.mark.processes
+def test_a_block_undoes_only_its_own_fault_of_a_process(cluster):
+    node = cluster.followers[0]
+    with cluster.pause(node):
+        with pytest.raises(KeyError), cluster.kill(node), cluster.stop(node):
+            raise KeyError
+        assert cluster.status().node(node).state == "paused"
+
+    assert cluster.wait("ready").ready
+
+
+@pytest.mark.processes
+def test_replaced_faults_return_after_a_block(cluster, raft_cluster):
+    cluster.link("n1", "n2", delay_ms=1)
+    cluster.disk("n1", delay_ms=1)
+    before = cluster.faults()
+
+    with cluster.link("n1", "n2", delay_ms=2), cluster.disk("n1", delay_ms=2):
+        assert set(cluster.faults()).isdisjoint(before)
+
+    assert cluster.faults() == before
+    cluster.heal("n2")
+    assert cluster.faults()
+    raft_cluster.reset()
+    assert cluster.faults() == []
+
+
+@pytest.mark.processes
+def test_without_a_block_a_fault_replaces_others_for_good(cluster):
+    first, second = cluster.followers
+    cluster.isolate(first)
+    cluster.partition(f"{first}|{second}")
+
+    cluster.heal(second)
+
+    assert cluster.faults() == []
+
+
+@pytest.mark.processes
+def test_a_failover_is_plain_data_and_serves_one_block(cluster):
+    failover = cluster.link("n1", "n2", delay_ms=1)
+    copy = pickle.loads(pickle.dumps(failover))  # noqa: S301 - our own
+    assert copy == failover == Failover(**msgspec.to_builtins(failover))
+    cluster.link("n1", "n3", delay_ms=1)
+
+    with failover as entered:
+        assert entered is failover
+
+    assert {"n3" in line for line in cluster.faults()} == {True}
+    for spent in (failover, copy):
+        with pytest.raises(UsageError, match="inject a new fault"), spent:
+            pass
+
+
+@pytest.mark.processes
+def test_changed_members_do_not_reach_the_next_test(request):
+    pool = request.getfixturevalue("_raft_cluster_pool")
+    cluster = pool.take(Shape(nodes=1))
+
+    assert cluster.add() == "n2"
+    assert cluster.transfer("n2") == "n2"
+    assert cluster.remove("followers") == ["n1"]
+    assert cluster.scale(1) == ["n2"]
+    assert os.environ["RAFTCACHE_ENDPOINTS"] == cluster.endpoint("n2")
+
+    pool.give_back(Shape(nodes=1), cluster)
+    assert not cluster.folder.exists()
+
+
+@pytest.mark.processes
+def test_a_failed_script_leaves_logs_and_a_note_but_no_zombie(tmp_path):
+    settings = {"cluster": "shop", "gateway": {"redis": "auto", "http": "auto"}}
+    before = dict(os.environ)
+
+    def script():
+        with temporary_cluster(1, settings=settings, logs=tmp_path / "logs") as cluster:
+            assert os.environ == before
+            with pytest.raises(LookupError, match=r"cluster\.environment"):
+                Client.local(tmp_path)
+            raise KeyError(cluster.state, cluster.environment)
+
+    with pytest.raises(KeyError) as caught:
+        script()
+
+    state, environment = caught.value.args
+    assert environment["RAFTCACHE_JOB_URL"] == f"{environment['RAFTCACHE_REDIS_URL']}/15"
+    assert environment["RAFTCACHE_HTTP_URL"] == state.gateway_url
+    assert "n1" in caught.value.__notes__[0]
+    assert (tmp_path / "logs/n1.log").read_text()
+    assert not psutil.pid_exists(state.supervisor.pid)
+
+
+FORKING_SCRIPT = """
+import os, sys
+from raftcache_orchestrator import temporary_cluster
+
+with temporary_cluster(1, logs=sys.argv[1]) as cluster:
+    if not os.fork():
+        sys.exit()
+    os.wait()
+    if os.fork():
+        print(cluster.leader, cluster.paths.state.parent, flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest.mark.processes
+def test_a_cluster_ends_with_its_script_and_not_with_forked_children(tmp_path):
+    command = [sys.executable, "-c", FORKING_SCRIPT, tmp_path]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, cwd=ROOT, stdin=pipe, stdout=pipe, text=True) as script:
+        _, folder = script.stdout.readline().strip().split(" ", 1)
+        script.kill()
+        wait_until(lambda: not Path(folder).exists())
+
+    assert (tmp_path / "n1.log").read_text()
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ("raft: {}", "expected sections"),
+        ({"nodes": 5}, "leave out `nodes`"),
+        ({"raft": {"heartbeet": "1s"}}, "^settings: .*heartbeat"),
+        ({"limits": 5}, "^settings: .*limits"),
+        ({"cache": {"never_evict": {15}}}, "is not allowed"),
+    ],
+)
+def test_invalid_settings_are_refused(settings, message, tmp_path):
+    with pytest.raises(errors.OrchestratorError, match=message):
+        temporary_cluster(settings=settings, logs=tmp_path / "logs").__enter__()
+
+    assert not (tmp_path / "logs").exists()
+
+
 def test_a_cluster_that_does_not_run_says_how_to_start_it(stopped):
     for call in (stopped.client, stopped.wait_ready, stopped.kill_leader, lambda: stopped.leader):
         with pytest.raises(NoCluster) as caught:
@@ -169,6 +311,17 @@ def test_a_cluster_that_does_not_run_says_how_to_start_it(stopped):
         (lambda cluster: cluster.link("n1", "n2", 0.5), "drop=0.1"),
         (lambda cluster: cluster.link("n1", "n2", drop=10), "<= 1.0 - at `drop`"),
         (lambda cluster: cluster.link("n1", "n2", drop=1, types=["Vote"]), "RequestVote"),
+        (lambda cluster: cluster.disk("n1"), "which fault"),
+        (lambda cluster: cluster.disk("n1", delay_ms=-1), "delay_ms"),
+        (lambda cluster: cluster.disk("n1", delay_ms=float("nan")), "delay_ms"),
+        (lambda cluster: cluster.disk("n1", full="no"), "full"),
+        (lambda cluster: cluster.add(2), "name must be a str"),
+        (lambda cluster: cluster.add(seconds="1s"), "seconds must be a number"),
+        (lambda cluster: cluster.remove(), "which nodes"),
+        (lambda cluster: cluster.transfer(["n1"]), "each node as a str"),
+        (lambda cluster: cluster.scale(0), "from 1 to 25"),
+        (lambda _: temporary_cluster(logs=True).__enter__(), "path of a folder"),
+        (lambda cluster: temporary_cluster(logs=cluster.paths.file).__enter__(), "writable"),
         (lambda _: temporary_cluster(nodes=0).__enter__(), "from 1 to 25"),
         (lambda _: temporary_cluster(nodes="3").__enter__(), "from 1 to 25"),
     ],
