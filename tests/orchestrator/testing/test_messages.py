@@ -7,6 +7,7 @@ from typing import Any, cast
 import pytest
 
 from orchestrator.errors import OrchestratorError, UsageError
+from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.lifecycle import process_control
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.testing import RaftCluster, RecordingClient
@@ -15,7 +16,7 @@ from orchestrator.testing.recording import Recording
 
 def cluster_of(folder: Path, **methods: Any) -> RaftCluster:
     """Return a `RaftCluster` without processes."""
-    paths = SimpleNamespace(log=lambda name: folder / f"{name}.log")
+    paths = Paths(folder, None)
     endpoints = {"n1": "tcp://127.0.0.1:7401"}
     inner = SimpleNamespace(paths=paths, options={})
     site = SimpleNamespace(cluster=inner, folder=folder, endpoints=endpoints)
@@ -26,7 +27,7 @@ def cluster_of(folder: Path, **methods: Any) -> RaftCluster:
 
 def test_error_is_shown_with_its_hint(tmp_path: Path, monkeypatch) -> None:
 
-    def kill(*_: str, wait: bool) -> None:
+    def kill(*_: str, **_options: object) -> None:
         raise UsageError("no node is called 'n9'", hint="there are n1, n2")
 
     monkeypatch.setattr(process_control, "kill", kill)
