@@ -104,7 +104,7 @@ class LocalOperation(Operation):
         """Carry out a change. Only with ``seconds`` may it wait for an injected fault to end."""
         new_nodes = [*change.added, *change.replaced]
         if new_nodes and seconds is None and self.view.is_stalled(new_nodes):
-            why = f"{join_names(new_nodes)} could not catch up"
+            why = f"{join_names(new_nodes)} may be unable to catch up"
             raise self.view.add_faults_to(TryAgain(f"`{change.words}` was not begun: {why}"))
         super().carry_out(change, records, seconds=seconds)
 
