@@ -336,7 +336,7 @@ def _report_healed(console: Console, healed: HealResult, why_nothing: str) -> li
         for line in remaining:
             console.say(f"  {line}")
     else:
-        console.say("healed: no link or disk has a fault")
+        console.say("healed: no link has a fault, nor has any disk")
     if healed.obstacle is not None:
         return warn(console, healed.obstacle)
     leader, term = healed.view.leader, healed.view.term
@@ -362,7 +362,7 @@ def run_faults(call: CommandCall) -> None:
     seen = control.read_links(call.paths)
     console = call.console
     lines = seen.faults.describe()
-    for line in lines or ["no link or disk has a fault"]:
+    for line in lines or ["no link has a fault, nor has any disk"]:
         console.say(line)
     if seen.links:
         told = ", ".join(f"{count:,} {what}" for what, count in seen.frames.items() if count)

@@ -23,7 +23,7 @@ LINES = [
     *("link n1 n2", "heal", "add", "remove n1", "replace n1", "scale 5", "transfer", "recover"),
     *("add --endpoints 127.0.0.1:1", "snapshot save f", "snapshot restore f --wipe", "export"),
     *("import", "set k v", "incr k", "append k v", "copy k t", "expire k 1s", "delete k"),
-    *("delete --prefix p", "queue q retry", "init", "render compose"),
+    *("delete --prefix p", "queue q retry", "init", "render compose", "disk n1 --full"),
     "credentials create d --nodes n1",
     *("credentials add d n", "credentials replace d n", "credentials revoke d n", "keys add d n"),
 ]
