@@ -362,7 +362,7 @@ def run_faults(call: CommandCall) -> None:
     seen = control.read_links(call.paths)
     console = call.console
     lines = seen.faults.describe()
-    for line in lines or ["no link has a fault, nor has any disk"]:
+    for line in lines or ["no link has a fault"]:
         console.say(line)
     if seen.links:
         told = ", ".join(f"{count:,} {what}" for what, count in seen.frames.items() if count)
