@@ -201,3 +201,18 @@ def test_without_a_file_descriptor_for_the_next_segment_nothing_is_lost(code: in
     assert cluster.process(leader).alive
     assert alarms(cluster, leader) == ["no_space"]
     assert cluster.ask(followers[0], "incr", key=b"hits")["ok"]
+
+
+def test_a_new_leader_with_a_full_disk_does_not_transfer_to_a_node_that_has_not_answered() -> None:
+    cluster, leader, followers = elected(capacity_bytes=10**6)
+    for name in cluster.names:
+        cluster.kill(name)
+        cluster.hosts[name].disk.capacity_bytes = 1
+    for name in followers:
+        cluster.start(name)
+    cluster.run_until(lambda: cluster.leader() is not None)
+
+    cluster.run_ms(50)
+
+    assert cluster.leader() not in (None, leader)
+    assert cluster.process(cluster.leader()).server.raft.accepts_proposals
