@@ -1,6 +1,6 @@
 """Measures the median write of one caller while each sync of one of three nodes takes 50 ms longer.
 
-    benchmarks/run slow_disk [--rounds 9] [--seconds 0.5]
+    benchmarks/run slow_disk [--rounds 7] [--seconds 0.5]
 
 Each round measures without a fault, and with a slow disk on each node. A ratio compares the median
 latencies of the same round. The output shows the median of the rounds, with the range in brackets.
@@ -40,7 +40,7 @@ def median_write_ms(cluster: Cluster, seconds: float, case: str) -> float:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options."""
-    add_shared_options(parser, rounds=9, seconds=0.5)
+    add_shared_options(parser, rounds=7, seconds=0.5)
 
 
 def main(given: argparse.Namespace) -> None:
