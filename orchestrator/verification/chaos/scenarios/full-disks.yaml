@@ -2,7 +2,7 @@
 # The log's segments are preallocated, so a node on a full disk can still append for a while. As a
 # leader, it refuses new data, because its next snapshot would not fit.
 name: full-disks
-about: "The leader's disk is full, and then all disks. Writes are refused, and none is lost."
+about: "The leader's disk is full, and then all disks. New data is refused, and nothing is lost."
 duration: 32s
 min_nodes: 3
 load:

@@ -1,21 +1,23 @@
 # For the live page:  bin/cluster up && bin/cluster chaos play slow-disks
 name: slow-disks
-about: "One disk is slow, then a majority of the disks, and then the leader's disk stalls."
+about: "One disk is slow, then those of all followers, and then the leader's disk stalls."
 duration: 36s
 min_nodes: 3
 load:
+  clients: 3  # Each waits for its answer, so slower writes lower the rate that the page shows.
   rate: 60/s
   mix: {get: 1, set: 2, incr: 1}
 steps:
   - at: 3s
     disk: one-follower
-    delay: 50ms
+    delay: 70ms
+    for: 6500ms
     when: ready
-    say: "A follower's disk is slow. Watch the latency: a write needs only a majority of the disks."
+    say: "A follower's disk is slow. Writes do not wait for it: a majority is enough."
   - at: 10s
     disk: followers
-    delay: 50ms
-    say: "The disks of all followers are slow. Watch the latency: every majority now has a slow disk."
+    delay: 70ms
+    say: "All followers' disks are slow, so writes wait. Watch the operations per second."
   - at: 17s
     heal: all
     say: "The disks are fast again."
@@ -26,4 +28,4 @@ steps:
     say: "The leader's disk stalls. Watch who leads, and whether writes continue."
   - at: 31s
     heal: all
-    say: "The disk works again, and its node stores the writes that were waiting."
+    say: "The disk works again. Watch its node catch up."
