@@ -99,6 +99,14 @@ def test_links_can_be_made_slow_or_lossy(page: LivePage) -> None:
         page.repair()
 
 
+def test_a_fault_of_a_disk_is_shown_until_it_is_repaired(page: LivePage, shell: Shell) -> None:
+    shell.document("disk", "n1", "--delay", "1ms")
+
+    label = page.see("#ring .label", "disk: delay 1 ms")
+    page.repair()
+    label.wait_for(state="hidden")
+
+
 def test_every_control_works(page: LivePage) -> None:
     follower, other = followers(page)
 
