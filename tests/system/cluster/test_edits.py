@@ -234,6 +234,21 @@ def test_an_edit_cures_a_cluster_in_which_no_leader_lasts(shell, monkeypatch):
     assert (len(result["restarted"]), result["outdated"]) == (3, [])
 
 
+def test_a_node_that_ends_with_its_old_settings_during_up_gets_the_new_ones(shell, monkeypatch):
+    shell.document("up", "--nodes", "1")
+    edit(shell, **LIMIT)
+    look = stuck_nodes.StuckNodes.look
+
+    def end_node(watch):
+        monkeypatch.setattr(stuck_nodes.StuckNodes, "look", look)
+        Supervisor(cluster_of(shell).paths).shut_down(["n1"])
+        return look(watch)
+
+    monkeypatch.setattr(stuck_nodes.StuckNodes, "look", end_node)
+
+    assert (cluster_of(shell).up().restarted, stored_limits(shell)) == (["n1"], {2})
+
+
 def test_two_commands_at_once_restart_each_node_once(shell):
     shell.document("up")
     edit(shell, **LIMIT)
