@@ -17,7 +17,7 @@ cache:
   never_evict: [15]             # the Redis databases for job queues
   max_job_percent: 50           # their share of max_bytes
 chaos:
-  enabled: true                 # allows faults on the links between nodes
+  enabled: true                 # allows faults of links and disks
 gateway:
   http: auto                    # the live page and HTTP, at base_port + 80
   redis: auto                   # Redis clients, at base_port + 79

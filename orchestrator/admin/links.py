@@ -16,7 +16,7 @@ import msgspec
 
 from raftcache.common.text.names import CLIENTS, in_order
 from raftcache.common.text.program import PROGRAM
-from raftcache.monitoring.health.links import Pair
+from raftcache.monitoring.health.links import Pair, describe_cuts
 from raftcache.monitoring.health.links import describe_rule as describe_fields
 from raftcache.protocol.fault_rules import FaultRule
 
@@ -186,6 +186,11 @@ def describe_order(name: str, rules: Sequence[FaultRule]) -> str:
     )
     parts = [f"{word} {', '.join(in_order(peers))}" for word, peers in words if peers]
     return f"{name} is told: be {', '.join(parts)}"
+
+
+def describe_links(links: LinkState, nodes: Sequence[str]) -> list[str]:
+    """Describe the cuts and the other faults, a line for each."""
+    return [*describe_cuts(links.cuts, nodes), *describe_faults(links)]
 
 
 def describe_faults(links: LinkState) -> list[str]:

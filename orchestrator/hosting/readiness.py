@@ -14,6 +14,7 @@ from ..admin.observe.view import ClusterView
 from ..errors import EXIT_CONFIGURATION, OrchestratorError, RefusedToStart, TryAgain, Unfinished
 from ..progress import Deadline
 from .access import LocalAccess, observe, prober_of
+from .folder.fault_file import FaultFile
 from .folder.logs import last_lines
 from .folder.paths import Paths
 from .folder.state import ClusterState
@@ -62,7 +63,12 @@ def await_ready(
         RefusedToStart: a node refused to start; the message has the end of its log.
     """
     deadline = Deadline(None, seconds)
-    progress = StartProgress(deadline, notify, LocalAccess(paths).last_log_lines)
+    progress = StartProgress(
+        deadline,
+        notify,
+        LocalAccess(paths).last_log_lines,
+        lambda: FaultFile(paths).faults.has_timed_faults,
+    )
     began = time.monotonic()
     wanted = set(names)
     supervisor = Supervisor(paths)

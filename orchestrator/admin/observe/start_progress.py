@@ -46,6 +46,7 @@ class StartProgress:
         deadline: is told about progress.
         notify: receives a line about the progress from time to time, and the injected faults.
         last_log_lines: returns the last log line of a node, if it can be read.
+        has_timed_faults: returns whether an injected fault is going to end by itself.
     """
 
     def __init__(
@@ -53,7 +54,9 @@ class StartProgress:
         deadline: Deadline,
         notify: Callable[[str], None],
         last_log_lines: Callable[[str], list[str]] = lambda _: [],
+        has_timed_faults: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._has_timed_faults = has_timed_faults
         self._last_log_lines = last_log_lines
         self._deadline = deadline
         self._notify = notify
@@ -88,7 +91,10 @@ class StartProgress:
                 self._deadline.on_progress()
                 self._stall.on_progress()
             lines.append(f"{node.name} {step.words}")
-        self.is_stalled = self._stall.has_passed and view.is_stalled(names)
+        is_blocked = view.is_stalled(names) and not self._has_timed_faults()
+        if not is_blocked:
+            self._stall.on_progress()
+        self.is_stalled = is_blocked and self._stall.has_passed
         if lines:
             self._name_faults(view)
             self._notes.say("waiting: " + ", ".join(lines))

@@ -11,8 +11,8 @@ import msgspec
 
 from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.diagnosis import Diagnosis, Obstacle
-from raftcache.monitoring.health.disks import describe_disk_rule, describe_disks, is_stalling
-from raftcache.monitoring.health.links import describe_cuts, is_cut
+from raftcache.monitoring.health.disks import describe_rules, is_stalling
+from raftcache.monitoring.health.links import is_cut
 from raftcache.monitoring.health.model import Health
 from raftcache.monitoring.health.observations import (
     CRASHING,
@@ -217,16 +217,14 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
     def describe_disk_faults(self) -> list[str]:
         """Describe the injected faults of disks, a line for each."""
-        rules = self.disk_faults
-        return describe_disks({name: describe_disk_rule(rules[name]) for name in rules})
+        return describe_rules(self.disk_faults)
 
     def describe_faults(self) -> str:
         """Name the injected faults of links and disks; empty if there are none."""
-        from ..links import describe_faults  # noqa: PLC0415 - rarely needed
+        from ..links import describe_links  # noqa: PLC0415 - rarely needed
 
-        links = self.links
-        cuts = describe_cuts(links.cuts, [node.name for node in self.nodes])
-        lines = [*cuts, *describe_faults(links), *self.describe_disk_faults()]
+        links = describe_links(self.links, [node.name for node in self.nodes])
+        lines = [*links, *self.describe_disk_faults()]
         return "\n  ".join(["injected faults are in force:", *lines]) if lines else ""
 
     def add_faults_to(self, error: OrchestratorError) -> OrchestratorError:

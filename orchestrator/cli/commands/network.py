@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from raftcache.common.text.program import PROGRAM
-from raftcache.monitoring.health.links import describe_cuts, describe_groups
+from raftcache.monitoring.health.links import describe_groups
 from raftcache.protocol.fault_rules import (
     BANDWIDTH_MAX,
     DELAY_MS_MAX,
@@ -16,7 +16,7 @@ from raftcache.protocol.fault_rules import (
 )
 
 from ...admin.faults import new_fault_id
-from ...admin.links import LinkState, as_json, describe_faults
+from ...admin.links import as_json, describe_faults, describe_links
 from ...admin.selectors import HELP
 from ...errors import UsageError
 from ...hosting.folder.state import load_existing
@@ -275,7 +275,7 @@ def _report(console: Console, changed: LinkChange) -> None:
         lines = [describe_groups(changed.groups, changed.nodes)]
         lines += describe_faults(changed.links)
     else:
-        lines = _in_force(changed.links, changed.nodes)
+        lines = describe_links(changed.links, changed.nodes)
     for line in lines:
         console.say(line)
     if led is not None and led in failover.nodes:
@@ -375,7 +375,3 @@ def run_faults(call: CommandCall) -> None:
         frames=seen.frames,
         unreached=seen.unreached,
     )
-
-
-def _in_force(links: LinkState, nodes: list[str]) -> list[str]:
-    return [*describe_cuts(links.cuts, nodes), *describe_faults(links)]

@@ -29,7 +29,7 @@ cache:
   never_evict: [15]             # the Redis databases for job queues
   max_job_percent: 50           # their share of max_bytes
 chaos:
-  enabled: true                 # allows faults on the links between nodes
+  enabled: true                 # allows faults of links and disks
 gateway:
 {{addresses}}
   large_transactions: split     # too large to be atomic: split or refuse

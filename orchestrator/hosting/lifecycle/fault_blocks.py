@@ -9,7 +9,7 @@ from contextlib import suppress
 from msgspec.structs import replace
 
 from ...admin.cluster import UP
-from ...admin.faults import STATE_AFTER, FaultList, new_fault_id
+from ...admin.faults import SCRIPT_OWNER, STATE_AFTER, FaultList, new_fault_id
 from ...errors import NoCluster
 from ...files import DiskFull
 from ..folder.fault_file import has_fault_file, update_faults
@@ -22,7 +22,7 @@ class ScriptFault:
     """The fault of one call, such as ``kill``. The caller injects it with :attr:`id`."""
 
     def __init__(self, paths: Paths, verb: str) -> None:
-        self.id = new_fault_id()
+        self.id = SCRIPT_OWNER + new_fault_id()
         self._paths = paths
         self._verb = verb
         self._before = self._after = FaultList()

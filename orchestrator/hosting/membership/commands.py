@@ -7,8 +7,6 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
-from raftcache.common.text.names import join_names
-
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.operation import NewNode, Notify, Operation, names_in
 from ...admin.membership.transfer import Transfer
@@ -93,20 +91,6 @@ class LocalOperation(Operation):
         require_quorum(self.view)
         missing = size - len(self.before)
         self.carry_out(*plan_addition(self.state, missing, f"scale {size}"), seconds=seconds)
-
-    def carry_out(
-        self,
-        change: MembershipChange,
-        records: Sequence[NodeRecord] = (),
-        *,
-        seconds: float | None = None,
-    ) -> None:
-        """Carry out a change. Only with ``seconds`` may it wait for an injected fault to end."""
-        new_nodes = [*change.added, *change.replaced]
-        if new_nodes and seconds is None and self.view.is_stalled(new_nodes):
-            why = f"{join_names(new_nodes)} may be unable to catch up"
-            raise self.view.add_faults_to(TryAgain(f"`{change.words}` was not begun: {why}"))
-        super().carry_out(change, records, seconds=seconds)
 
     def _override_file(self) -> None:
         """Keep `up` from undoing this operation because of an earlier edit of ``nodes``."""

@@ -14,7 +14,7 @@ from ...progress import polling
 from ..access import LocalAccess, observe_once
 from ..config.spec import Spec
 from ..folder.data_folders import delete_folder, move_data
-from ..folder.fault_file import end_process_faults, follow_members
+from ..folder.fault_file import FaultFile, end_process_faults, follow_members
 from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, save
@@ -42,6 +42,10 @@ class MembershipEffects(MembershipRequests):
         """Save the state, and the fault rules for its nodes."""
         save(self._paths, self._state)
         follow_members(self._paths)
+
+    def has_timed_faults(self) -> bool:
+        """Return whether an injected fault is going to end without a further command."""
+        return FaultFile(self._paths).faults.has_timed_faults
 
     def start(self, names: list[str]) -> None:
         """Update the settings of all nodes, and start the given ones."""

@@ -151,7 +151,9 @@ class LocalExecutor(ChangeExecutor):
         new_nodes = [*change.added, *change.replaced]
         reported: set[str] = set()
         deadline = Deadline(seconds, LEARN_SECONDS)
-        progress = StartProgress(deadline, self._notify)
+        progress = StartProgress(
+            deadline, self._notify, has_timed_faults=self._effects.has_timed_faults
+        )
         while True:
             members = self._effects.members()
             waiting = self._report_learners(new_nodes, members, reported)

@@ -23,6 +23,11 @@ def describe_disk_rule(rule: Mapping[str, Any] | None) -> str:
     return ", ".join(effects)
 
 
+def describe_rules(rules: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    """Describe the rules of several nodes, a line for each different rule."""
+    return describe_disks({name: describe_disk_rule(rule) for name, rule in rules.items()})
+
+
 def describe_disks(faults: Mapping[str, str]) -> list[str]:
     """Group the nodes by the description of their fault, and return a line for each group."""
     groups: dict[str, list[str]] = {}

@@ -187,6 +187,9 @@ class FakeEffects:
     def unrecoverable(self, names: list[str]) -> dict[str, str]:
         return {name: "it refused to start" for name in names if name in self._world.broken}
 
+    def has_timed_faults(self) -> bool:
+        return False
+
     def last_log_lines(self, _name: str) -> list[str]:
         return []
 

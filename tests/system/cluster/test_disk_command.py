@@ -5,8 +5,10 @@ import pytest
 from orchestrator.admin.observe import start_progress
 from orchestrator.errors import TryAgain
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.lifecycle import disk_control
+from orchestrator.hosting.lifecycle import disk_control, link_control, process_control
+from orchestrator.hosting.lifecycle.link_rules import change_rules
 from orchestrator.hosting.lifecycle.stop import stop_cluster
+from orchestrator.hosting.membership.commands import begin
 from tests.support.shell import BOUND_S, cluster_in
 from tests.support.waiting import wait_until
 
@@ -68,16 +70,43 @@ def test_a_fault_without_effect_is_refused(shell, monkeypatch):
     assert not shell.document("faults")["disks"]
 
 
-@pytest.mark.parametrize("fault", ["isolate n3", "disk n3 --full", "disk n3 --delay 1m"])
-def test_a_stalled_node_is_not_replaced(shell, cluster, fault):
-    pid = cluster.status().node("n3").pid
-    shell.document(*fault.split())
+def test_replace_gives_up_under_a_lasting_fault(shell, cluster, monkeypatch):
+    monkeypatch.setattr(start_progress, "STALLED_SECONDS", 0)
+    cluster.transfer("n1")
+    cluster.disk("n3", full=True)
 
     code, _, err = shell("replace", "n3")
 
     assert code != 0
+    assert "under an injected fault" in err
     assert "bin/cluster heal" in err
-    assert cluster.status().node("n3").pid == pid
+
+
+def test_replace_outlasts_a_timed_fault(cluster, monkeypatch):
+    monkeypatch.setattr(start_progress, "STALLED_SECONDS", 0)
+    plan = link_control.plan_isolation(link_control.read_links(cluster.paths).candidates, ["n3"])
+    link_control.inject(cluster.paths, plan, fault_id="timed")
+    notes = []
+
+    def undo_after_a_wait(line):
+        if any("injected faults" in note for note in notes):
+            change_rules(cluster.paths, lambda faults: faults.without("timed"))
+        notes.append(line)
+
+    with begin(cluster.paths, "replace", undo_after_a_wait) as operation:
+        operation.replace(["n3"])
+
+    assert not cluster.faults()
+
+
+def test_start_does_not_wait_for_a_node_that_a_link_keeps_behind(cluster):
+    cluster.transfer("n1")
+    cluster.kill("n3")
+    cluster.link("n1,n2", "n3", delay_ms=60_000)
+    process_control.start(cluster.paths, ["n3"], wait=False)
+    wait_until(lambda: cluster.status().node("n3").state == "behind")
+
+    assert cluster.start(seconds=1) == []
 
 
 def test_a_stalled_start_names_the_fault_and_keeps_the_edit(shell, cluster, monkeypatch):
