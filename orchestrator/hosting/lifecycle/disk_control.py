@@ -14,7 +14,6 @@ from ...admin.observe.failover import Failover, await_new_leader
 from ...errors import BadConfiguration, TryAgain, UsageError
 from ..access import prober_of
 from ..folder.paths import Paths
-from ..folder.restart_advice import restart_of_nodes
 from ..folder.state import MEMORY, load_existing, update_state
 from .link_control import Network, read_links
 from .link_rules import change_rules
@@ -55,7 +54,7 @@ def _require_effect(paths: Paths, network: Network, names: Collection[str]) -> N
     if older := [name for name in older if name in names or is_unknown]:
         raise BadConfiguration(
             f"the release on {join_names(older)} has no faults of disks; nothing was changed",
-            hint=f"upgrade the nodes:  {restart_of_nodes(state)}",
+            hint=f"{PROGRAM} status   shows how to upgrade the nodes",
         )
 
 

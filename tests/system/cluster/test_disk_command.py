@@ -64,7 +64,9 @@ def test_a_fault_without_effect_is_refused(shell, monkeypatch):
         return network
 
     monkeypatch.setattr(disk_control, "read_links", from_older_nodes)
-    assert "the release on n1" in shell("disk", "all", "--full")[2]
+    err = shell("disk", "all", "--full")[2]
+    assert "the release on n1" in err
+    assert "status   shows how to upgrade" in err
     monkeypatch.setattr(disk_control, "MEMORY", "fsync")
     assert "durability: memory" in shell("disk", "n2", "--full")[2]
     assert not shell.document("faults")["disks"]
