@@ -26,6 +26,10 @@ ALMOST_FULL = alarms.jobs_almost_full(80, "database 15")
             [ALMOST_FULL, alarms.workers_wait("it"), alarms.over_quota("database 15")],
             ("writes are refused: the memory for jobs is full", "workers wait for memory"),
         ),
+        (
+            [alarms.DISK_SHORT],
+            ("writes of new data are refused: the disk has no room for the next snapshot",),
+        ),
         ([alarms.SOLE_VOTER], ("reads and writes wait for a second node",)),
     ],
 )
@@ -38,6 +42,7 @@ def test_a_full_disk_refuses_writes_only_at_the_leader():
 
     assert judged(3, n2=full).problems == ()
     assert judged(3, n1=full).problems[0].startswith("writes are refused: the disk is full")
+    assert "would stop writes" not in judged(3, n1=full, n2=full, n3=full).summary
 
 
 def test_workers_are_not_blamed_without_a_quorum():
