@@ -18,7 +18,7 @@ from raftcache.monitoring.health.diagnosis import Obstacle
 from raftcache.monitoring.health.links import cuts_between, reachable_peers
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
-from ...admin.faults import NEW_NODES, FaultList, LinkFault
+from ...admin.faults import NEW_NODES, DiskFault, FaultList, LinkFault
 from ...admin.links import LinkState, cuts_around, parse_groups
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
 from ...admin.observe.probe import Reply
@@ -27,6 +27,7 @@ from ...admin.selectors import Candidates, resolve, split_selectors
 from ...errors import TryAgain, UsageError
 from ...progress import polling
 from ..access import observe, prober_of, require_running
+from ..folder.fault_file import FaultFile, update_faults
 from ..folder.paths import Paths
 from ..folder.state import load_existing, update_state
 from ..selection import observe_for_selectors
@@ -243,9 +244,28 @@ def heal(paths: Paths, texts: Sequence[str] = (), *, wait: bool = True) -> HealR
         BadConfiguration: cluster.yaml does not allow faults, so there are none.
     """
     began = time.monotonic()
+    disks = _heal_named_disks(paths, texts)
     names = _chosen(read_links(paths, texts).candidates, texts or ["all"], None)
     change = change_rules(paths, lambda faults: faults.healed(names))
+    if disks:
+        change = change._replace(before=msgspec.structs.replace(change.before, disks=disks))
     return _await_recovery(paths, change, began, wait=wait)
+
+
+def _heal_named_disks(paths: Paths, texts: Sequence[str]) -> tuple[DiskFault, ...]:
+    """Heal disks before any node is asked, because a node with a stalled disk may not answer.
+
+    Selectors such as ``leader`` need the answers. Returns all the previous faults of disks.
+    """
+    if not FaultFile(paths).faults.disks:
+        return ()
+    names = {name for text in texts or ["all"] for name in split_selectors(text)}
+    with update_faults(paths) as file:
+        before = file.faults
+        if names <= {"all", *before.nodes}:
+            healed = before.healed(before.nodes if "all" in names else names)
+            file.save(msgspec.structs.replace(before, disks=healed.disks))
+    return before.disks
 
 
 def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: bool) -> HealResult:

@@ -99,7 +99,7 @@ PLACES = [
     Place(
         "The cluster or the folder is temporary, and the command has created it.",
         {
-            "orchestrator/hosting/temporary": 5,
+            "orchestrator/hosting/temporary": 6,  # One overwrites earlier copies of the logs.
             "orchestrator/verification/bench/measure": 1,
             "orchestrator/verification/bench/profiling": 2,
             "orchestrator/verification/chaos/injection/file_damage": 2,

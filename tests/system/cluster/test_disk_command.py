@@ -72,6 +72,21 @@ def test_a_fault_without_effect_is_refused(shell, monkeypatch):
     assert not shell.document("faults")["disks"]
 
 
+def test_heal_ends_a_fault_before_it_waits_for_the_answer_of_a_node(cluster, monkeypatch):
+    cluster.disk("n1,n2", delay_ms=5)
+    read_links, listed = link_control.read_links, []
+
+    def record(paths, *selectors):
+        listed.append(list(link_control.FaultFile(paths).faults.disk_rules()))
+        return read_links(paths, *selectors)
+
+    monkeypatch.setattr(link_control, "read_links", record)
+
+    assert link_control.heal(cluster.paths, ["n1"]).has_ended_faults
+    assert link_control.heal(cluster.paths).has_ended_faults
+    assert listed == [["n2"], []]
+
+
 def test_replace_gives_up_under_a_lasting_fault(shell, cluster, monkeypatch):
     monkeypatch.setattr(start_progress, "STALLED_SECONDS", 0)
     cluster.transfer("n1")

@@ -12,6 +12,7 @@ from functools import partial
 
 from raftcache.common.text.names import join_names
 from raftcache.errors import StorageError
+from raftcache.monitoring.health.disks import is_stalling
 from raftcache.monitoring.health.links import is_cut
 from raftcache.monitoring.health.observations import state_of
 from raftcache.status import Status
@@ -159,10 +160,14 @@ class DiskFaults:
 
     def _replace(self, name: str, view: ClusterView) -> None:
         # Later steps wait for a replacement, so it must not begin while it needs one of them.
-        cuts = FaultFile(self._paths).faults.link_state().cuts
+        faults = FaultFile(self._paths).faults
+        cuts = faults.link_state().cuts
         leader = view.assess().leader
         if leader is None or view.answering < view.quorum or is_cut(cuts, name, leader):
             self._note(name, "postponed", f"{name} can't be replaced until it can reach a leader")
+            return
+        if view.is_stalled([]) or is_stalling(faults.disk_maps().get(name, {})):
+            self._note(name, "postponed", f"{name} can't be replaced until the disks are healed")
             return
         self._note(name, "replacing", f"replace {name}")
         try:
