@@ -104,7 +104,7 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     mode = parser.add_mutually_exclusive_group()
     for name, text in (
         ("all", "all tests; tests/install.sh installs the programs that some of them need"),
-        ("remaining", "only the tests that plain bin/test leaves out"),
+        ("remaining", "only the tests that plain bin/test leaves out, unless marked `release`"),
         ("full", "all tests, with 50 times as many seeds and examples"),
     ):
         mode.add_argument(f"--{name}", action="store_const", dest="mode", const=name, help=text)

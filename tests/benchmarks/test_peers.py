@@ -10,7 +10,7 @@ from benchmarks.cli import COMMANDS
 
 from .scripts import BENCHMARKS, run_benchmark
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.release]
 
 
 def compare(folder, *arguments):

@@ -5,7 +5,8 @@
 out the tests that are marked with ``is_root``, whoever runs it.
 
 Every test belongs to exactly one of ``default`` and ``remaining``, provided that both runs have the
-same ``--mirror`` and the same number of seeds (tests/support/effort.py).
+same ``--mirror`` and the same number of seeds (tests/support/effort.py). The exception is that
+``remaining`` leaves out the tests that are marked ``release``.
 """
 
 import pytest
@@ -52,7 +53,8 @@ def select_default(items, config):
 
 
 def select_remaining(items, config):
-    return set(items) - select_default(items, config)
+    in_ci = {item for item in items if not item.get_closest_marker("release")}
+    return in_ci - select_default(items, config)
 
 
 def select_all(items, _config):
