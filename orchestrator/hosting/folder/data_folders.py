@@ -25,7 +25,7 @@ _NODE_FOLDER = re.compile(
 )
 _STORED_FILE = re.compile(r"identity|wal-\d+\.seg|snapshot-\d+-\d+|.*\.snapshot")
 _NODE_FILE = re.compile(
-    r"(identity|lock|claim)(\.tmp)?|(damaged-)?(wal|snapshot)-(\d{8}|\w+\.tmp).*"
+    r"(identity|lock|claim|clock)(\.tmp)?|(damaged-)?(wal|snapshot)-(\d{8}|\w+\.tmp).*"
 )
 
 
