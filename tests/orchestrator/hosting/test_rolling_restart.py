@@ -35,6 +35,9 @@ class SlowlyJoining:
     def has_process(self, _name):
         return True
 
+    def name_disk_faults(self, _names, _notify):
+        pass
+
     def transfer_leadership_from(self, _names):
         pass
 
