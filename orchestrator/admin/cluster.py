@@ -106,7 +106,10 @@ class ClusterInfo(msgspec.Struct, kw_only=True):
 
     @property
     def extra_seconds(self) -> float:
-        """What a time limit needs in addition, to last through about three slow elections."""
+        """The seconds to add to a time limit if elections are slower than by default.
+
+        They are enough for about three elections.
+        """
         return self.slowness - 1.0
 
     def node(self, name: str) -> NodeRecord:

@@ -75,9 +75,10 @@ def depending_on_leader(texts: Iterable[str]) -> set[str]:
 
 
 def lacks_leader(texts: Iterable[str], candidates: Candidates) -> bool:
-    """Return whether selectors depend on a leader that is unknown.
+    """Return whether the selectors can't be resolved, because the leader is unknown.
 
-    If no leader can be elected, and each node says that it does not lead, all are followers.
+    If no leader can be elected and all running nodes answer, they are all known to be followers.
+    Then only the selector `leader` can't be resolved.
     """
     if candidates.leader is not None:
         return False

@@ -72,7 +72,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _refuse_system(arguments: Sequence[str]) -> int:
-    """Say where the commands work. Their modules can't even be imported on this system."""
+    """Print that this operating system is not supported, and return the exit code.
+
+    The modules of the commands can't even be imported on such a system.
+    """
     from .console import Console
     from .registry import LISTED
 

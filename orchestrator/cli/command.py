@@ -30,8 +30,8 @@ class CommandCall:
     def remote(self) -> "RemoteAccess | None":
         """The cluster at the given endpoints; None if the command is for a cluster on this host.
 
-        RAFTCACHE_ENDPOINTS counts only where there is no cluster.yaml, because `run`, `lock` and
-        `env` set it for clusters that have the file.
+        A cluster.yaml takes precedence over RAFTCACHE_ENDPOINTS, because `run`, `lock` and `env`
+        also set that variable for local clusters.
         """
         from .target import find_remote
 
@@ -53,7 +53,7 @@ class CommandCall:
 
     @property
     def paths_if_any(self) -> Paths | None:
-        """The same, or None if there is no cluster.yaml."""
+        """Like :attr:`paths`, but None if there is no cluster.yaml."""
         try:
             return self.paths
         except NoCluster:
@@ -136,7 +136,10 @@ def to_seconds(text: str) -> float:
 
 
 def request_timeout(default: float | None = None) -> Argument:
-    """Declare ``--timeout`` for the requests of a command; without a default, they have theirs."""
+    """Declare ``--timeout``, the deadline of each request of a command.
+
+    If neither the user nor ``default`` gives a value, each request keeps its own time limit.
+    """
     shown = "a few seconds" if default is None else f"{default:g}s"
     return argument(
         "--timeout",

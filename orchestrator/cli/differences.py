@@ -1,4 +1,4 @@
-"""Says where the builds and the settings in force differ from the configured state."""
+"""Describes how the running processes differ from cluster.yaml and from the installed build."""
 
 from collections.abc import Iterable
 
@@ -60,7 +60,11 @@ def _describe(difference: Difference) -> Iterable[str]:
 
 
 def describe_disagreements(view: ClusterView) -> list[str]:
-    """Return in what the nodes differ from each other. What their hosts have is not known here."""
+    """Return a line for each setting or build on which the nodes disagree.
+
+    Remote nodes can only be compared with each other, because their files can't be read from here.
+    A further line names the nodes whose release is too old.
+    """
     told = {
         name: {"build": status.build, **settings_as_text(status.settings)}
         for name, status in view.reported.items()
@@ -77,7 +81,10 @@ def describe_disagreements(view: ClusterView) -> list[str]:
 
 
 def describe_excess(view: ClusterView) -> list[str]:
-    """Return what becomes of the data above the limit of the leader, if there is any."""
+    """Return a line if the leader holds more data than ``cache.max_bytes`` allows.
+
+    The line says whether evictions can remove the excess.
+    """
     leader = view.reported.get(view.leader or "", Status())
     evictable = leader.sizes.evictable_bytes
     excess = (leader.sizes.bytes or 0) - (leader.sizes.bytes_max or 0)
@@ -91,7 +98,7 @@ def describe_excess(view: ClusterView) -> list[str]:
 
 
 def _grouped(pairs: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
-    """Return the names by their texts."""
+    """Group pairs of (name, text) by their text; return the names in each group."""
     groups: dict[str, list[str]] = {}
     for name, text in pairs:
         groups.setdefault(text, []).append(name)

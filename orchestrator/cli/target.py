@@ -31,7 +31,11 @@ def endpoints_of(text: str) -> tuple[str, ...]:
 
 
 def find_remote(options: argparse.Namespace, console: Console) -> "RemoteAccess | None":
-    """Return access to the cluster at the endpoints that the user has named, if they count."""
+    """Return access to a remote cluster, or None if the command is for a local cluster.
+
+    ``--endpoints`` always selects a remote cluster. RAFTCACHE_ENDPOINTS does so only if no local
+    cluster is found.
+    """
     named = read_variable(ENDPOINTS_VARIABLE).strip()
     if options.endpoints is None and not named:
         return None
@@ -66,7 +70,11 @@ def require_remote_command(options: argparse.Namespace, verb: str) -> None:
 
 
 def explain_missing_file(error: OrchestratorError, verb: str) -> None:
-    """Say how to name a cluster of other hosts, or that the command is not for such a cluster."""
+    """Add advice about remote clusters to the error for a missing cluster.yaml.
+
+    If the command accepts ``--endpoints``, the hint suggests that option. Otherwise, a user who has
+    set RAFTCACHE_ENDPOINTS is told that the command needs a local cluster.
+    """
     if verb in WITH_ENDPOINTS:
         error.hint += (
             f"\n{PROGRAM_NAME} {verb} {FLAG} HOST   for nodes that `raftcache node` has started"
@@ -108,7 +116,7 @@ def _from_variable(named: str) -> tuple[str, ...]:
 
 
 def _warn_of_others(paths: Paths, named: str, console: Console) -> None:
-    """Say which cluster is meant if the variable names another one than that of the folder."""
+    """Warn if the local cluster is used while RAFTCACHE_ENDPOINTS names another cluster."""
     from ..hosting.folder.state import load_existing
 
     try:

@@ -1,12 +1,13 @@
 """The checks before a command starts or stops nodes, or deletes or moves their data.
 
-- The cluster is the one that the user has named. Each load of the state checks that.
-- A process or a folder that can't be inspected is unknown, not absent.
-- A planned stop ends no node whose memory has the only copy of the data.
-- A scenario ends no node on whose memory the data depends.
+- A command acts only on the cluster that the user has named. Each load of the state checks that.
+- If a process or a folder can't be inspected, no command assumes that it is absent.
+- A node is not stopped on purpose while its memory has the only copy of the data.
+- A scenario does not kill or stop a node if that could lose data that is only in memory.
 - Without ``--wipe``, a file is deleted only if it has the id of the cluster that was given up.
 
-The caller holds the lock, and checks after its last question or wait.
+The caller holds the lock. It runs the checks after any prompt or wait, during which the cluster may
+have changed.
 """
 
 import os
@@ -29,7 +30,10 @@ from .processes.runs import HiddenRun
 from .supervision.supervisor import Supervisor
 
 ENDING_SECONDS = 3.0
-"""An ending node loses its environment, which identifies it, before it unlocks its folder."""
+"""How long to wait for an unknown process to unlock a data folder.
+
+It may be a node that is exiting, and has already lost the environment that identifies it.
+"""
 _POLL_SECONDS = 0.05
 
 
@@ -88,10 +92,14 @@ def require_stoppable(
     notify: Callable[[str], None] = lambda _: None,
     outcome: str = "nothing was stopped",
 ) -> Extension:
-    """Let nodes store what only their memory has; return the check to run before SIGKILL.
+    """Make sure that stopping these nodes loses no data.
+
+    A node whose files were deleted is first asked to write its data to disk again. Call the
+    returned function between SIGTERM and SIGKILL: it waits for nodes that are still writing.
 
     Raises:
-        OnlyCopy: they can't. The message begins with ``outcome``.
+        OnlyCopy: a node can't store its data, and too few other nodes have it. The message begins
+            with ``outcome``.
     """
     copies = LastCopies(paths, state, names, notify)
     copies.save(outcome)

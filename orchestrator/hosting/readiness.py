@@ -31,7 +31,7 @@ LOG_LINES_SHOWN = 10
 
 
 class StartFailure(NamedTuple):
-    """Why another start can't help a node."""
+    """Why a node has failed to start, in a way that a retry would not fix."""
 
     words: str
     exit_code: int | None = None
@@ -108,7 +108,10 @@ def await_ready(
 
 
 def _awaited(view: ClusterView, diagnosis: Diagnosis) -> list[str]:
-    """Return the nodes that are not ready, except nodes that answer and can't get any further."""
+    """Return the nodes that are worth waiting for, because they may still become ready.
+
+    A node that answers is left out if it can't catch up, for example because it is cut off.
+    """
     if diagnosis.missing_majority():
         return [node.name for node in view.nodes if node.status is None]
     blocking = diagnosis.blocking_writes(view.leader)
@@ -118,13 +121,19 @@ def _awaited(view: ClusterView, diagnosis: Diagnosis) -> list[str]:
 
 
 def _expiring_keys(view: ClusterView) -> list[str]:
-    """Return the leader if it removes expired keys: until then, not even a ready node serves."""
+    """Return a list with the leader if it is busy removing expired keys; otherwise an empty list.
+
+    Requests wait until the leader has finished, even if all nodes are ready.
+    """
     leaders = [node for node in view.nodes if node.name == view.leader]
     return [node.name for node in leaders if node.reported.requests_wait_for == "expiry"]
 
 
 def _lacks_files(view: ClusterView, not_ready: list[str], began: float) -> bool:
-    """Return whether only nodes that have lost files, and are not storing them, cause the delay."""
+    """Return whether lost files are the only reason why the cluster is not ready.
+
+    A node that is already writing its files again does not count, because waiting helps it.
+    """
     nodes = [node.observation for node in view.nodes]
     lost = {node.id for node in nodes if node.awaits_files and not node.reported.snapshot_progress}
     if not lost or time.monotonic() < began + LATE_SECONDS:
@@ -149,7 +158,10 @@ def _require_usable_data(diagnosis: Diagnosis, names: set[str]) -> None:
 def find_unrecoverable(
     supervisor: Supervisor, names: list[str], failed: dict[str, StartFailure]
 ) -> None:
-    """Add nodes that another start can't help to ``failed``, with the reason, and stop them."""
+    """Find the nodes whose start has failed for good, and stop supervisord from retrying them.
+
+    Each of these nodes is added to ``failed``, with the reason.
+    """
     children = supervisor.children()
     for name in names:
         child = children.get(name)

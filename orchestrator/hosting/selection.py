@@ -24,10 +24,11 @@ def observe_for_selectors(
     ask_seconds: float = ASK_SECONDS,
     majority_seconds: float = 0.0,
 ) -> ClusterView:
-    """Return the state of the cluster, after waiting for the leader if the selectors need it.
+    """Return a view of the cluster in which the selectors in ``texts`` can be resolved.
 
-    Nodes get ``ask_seconds`` for their first answer, and longer for later answers. While no leader
-    can be elected, the wait ends after ``majority_seconds``. The leader is recorded in ``state``.
+    If a selector such as `followers` depends on the leader, this polls for a few seconds until the
+    leader is known, and records it in ``state``. If no leader can be elected, it gives up after
+    ``majority_seconds``. The first poll waits ``ask_seconds`` for replies, and later polls longer.
     """
     began = time.monotonic()
     with closing(prober_of(paths, state)) as prober:

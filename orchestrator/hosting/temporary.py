@@ -126,9 +126,9 @@ class TemporaryCluster(CleanupStack):
         }
 
     def events_up_to(self, last_node: int) -> list[str]:
-        """Return the event endpoints of all nodes, and of nodes that may be added up to a number.
+        """Return the event endpoints of the present nodes, and of nodes that may be added later.
 
-        The first :meth:`up` may change them.
+        For example, ``last_node=5`` covers n1 to n5. The first :meth:`up` may change the endpoints.
         """
         return [node.events for node in self._first_nodes(max(last_node, len(self.endpoints)))]
 
@@ -327,7 +327,10 @@ def _last_events(paths: Paths, log_folder: Path | None) -> str:
 
 
 def with_job_database(shape: str) -> str:
-    """Replace the section `cache`, which a scenario only has for its own load."""
+    """Return these lines of cluster.yaml with a section `cache` that defines a job database.
+
+    An existing section `cache` is dropped, because a scenario has it only for its built-in load.
+    """
     others = [line for line in shape.splitlines(keepends=True) if not line.startswith("cache:")]
     return f"{''.join(others)}cache: {json.dumps(JOB_SETTINGS)}\n"
 

@@ -53,7 +53,11 @@ _NAMES = ("orchestrator.testing", "raftcache_orchestrator.testing")
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    """Add the options, unless this plugin is loaded under its other name; then replace that."""
+    """Add the plugin's options to the command line of pytest.
+
+    In a clone, the plugin can be loaded under two names. The second copy then unregisters the first
+    copy, which has already added the options.
+    """
     others = [name for name in _NAMES if name != __name__ and pluginmanager.has_plugin(name)]
     if others:
         pluginmanager.unregister(name=others[0])

@@ -28,7 +28,10 @@ _LOG_LINES = 8
 
 
 class RaftCluster(Cluster):
-    """A :class:`Cluster` on free ports, with what only tests need."""
+    """The :class:`Cluster` that the fixtures provide, which runs on free ports.
+
+    It adds helpers for tests, such as a check for linearizability.
+    """
 
     partition = Cluster.partition  # Comparisons of APIs take an inherited one for `str.partition`.
 

@@ -47,7 +47,10 @@ class Current:
         self.choose()
 
     def choose(self) -> None:
-        """Point `Client.local()` at the newest cluster of the test, else at the newest of all."""
+        """Point `Client.local()` at the newest cluster that the current test uses.
+
+        If the test uses no cluster, the newest cluster of any fixture is chosen.
+        """
         # pytest sets ``funcargs`` to None when it has left a test, also after Ctrl-C.
         used = (getattr(self._test, "funcargs", None) or {}).values()
         numbers = {

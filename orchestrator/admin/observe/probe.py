@@ -21,9 +21,9 @@ from raftcache.protocol.fault_rules import PROBE
 Reply = dict[str, Any]
 
 _CONNECT_SECONDS = 2.0
-"""After this time a new attempt to connect begins. TCP would wait ever longer between its own."""
+"""The time limit of one attempt to connect. It avoids the exponential backoff of TCP."""
 _POLL_MS_MAX = 60_000
-"""A poll can't take every timeout that a user may give."""
+"""The longest single poll. A user's timeout may be too large for ZeroMQ."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
@@ -169,7 +169,10 @@ class Prober:
 
 
 def is_listening(endpoint: str) -> bool:
-    """Return whether a process accepts connections at an endpoint, or may: it is slow."""
+    """Return whether a process accepts connections at an endpoint.
+
+    A timeout counts as True, because the process may only be slow.
+    """
     host, _, port = endpoint.removeprefix("tcp://").rpartition(":")
     try:
         with socket.create_connection((host.strip("[]"), int(port)), timeout=0.2):

@@ -1,4 +1,7 @@
-"""How far nodes are that start or join: they get and load a snapshot, and then apply their log."""
+"""Tracks the progress of nodes that start or join the cluster.
+
+Such a node may have to receive and load a snapshot, and then applies its log.
+"""
 
 import re
 import time
@@ -17,7 +20,7 @@ UPDATE_SECONDS: Final = 1.0
 STARTING_SECONDS: Final = 30.0
 """How long a new process may need for its first answer on a busy host."""
 STALLED_SECONDS: Final = 10.0
-"""How long nodes may make no progress under an injected fault that may stop them."""
+"""How long to wait without progress if an injected fault may be blocking the nodes."""
 _RESTORED: Final = re.compile(r"restored (\d+) % of the snapshot$")
 """What a node writes to its log before it can answer requests."""
 _APPLYING: Final = "applying"
@@ -76,7 +79,7 @@ class StartProgress:
         return time.monotonic() >= self._next_update
 
     def update(self, view: ClusterView, names: Collection[str]) -> None:
-        """Look how far the nodes ``names`` are, which are not ready."""
+        """Record and report the progress of the nodes in ``names``, which are not ready yet."""
         if not self.is_due:
             return
         self._next_update = time.monotonic() + UPDATE_SECONDS

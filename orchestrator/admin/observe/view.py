@@ -92,7 +92,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def observation(self) -> Observation:
-        """The same for :mod:`raftcache.monitoring.health`."""
+        """This node's state in the form that :mod:`raftcache.monitoring.health` takes."""
         state = self.state
         if self.damaged:
             state = DAMAGED
@@ -151,12 +151,16 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     def obstacle(self, names: Collection[str] = ()) -> Obstacle | None:
         """Return why there can be no leader, or why some of these nodes can't catch up with it.
 
-        This is certain only for the nodes of a running supervisord, so it is None otherwise.
+        Returns None if nothing is in the way. Without a running local supervisord, the result is
+        always None, because the state of the processes is unknown.
         """
         return self.diagnose().obstacle_of(names) if self.supervisor_running else None
 
     def assess(self, *, gateway_problem: str = "") -> Health:
-        """Return the judgement. ``gateway_problem`` says why the gateway is not ready."""
+        """Return the health of the cluster, with its problems and advice.
+
+        If the gateway is not ready, pass the reason as ``gateway_problem``.
+        """
         has_lost_supervisor = self.supervisor_running is False
         health = assess(
             [node.observation for node in self.nodes],
@@ -184,7 +188,10 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def differing_keys(self) -> dict[str, list[str]]:
-        """The nodes that trust other credentials than a majority, and from whose they differ."""
+        """The nodes whose trusted credentials differ from the majority's.
+
+        Each of these nodes is mapped to the nodes that it disagrees with.
+        """
         return differing_keys([node.observation for node in self.nodes])
 
     @property

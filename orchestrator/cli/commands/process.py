@@ -136,7 +136,10 @@ def _report_down(call: CommandCall, paused: list[str]) -> None:
 
 
 def _undo(call: CommandCall, fault: str, nodes: list[str], fault_id: str) -> dict[str, Any]:
-    """End a fault, as far as other faults allow; return the fields for the document."""
+    """End the fault of ``--for``, and return the fields for the JSON output.
+
+    A process stays down or paused if another fault still applies to it.
+    """
     console = call.console
     began = time.monotonic()
     restored = restore_processes(
@@ -160,7 +163,10 @@ def _undo(call: CommandCall, fault: str, nodes: list[str], fault_id: str) -> dic
 
 @contextmanager
 def undone_after(seconds: float | None, undo: Callable[[], object]) -> Iterator[None]:
-    """Wait after the block, then call ``undo``, however this command ends; None: don't undo."""
+    """Implement ``--for``: run the block, wait for ``seconds``, and then call ``undo``.
+
+    An error or Ctrl-C calls ``undo`` at once. If ``seconds`` is None, only the block runs.
+    """
     if seconds is None:
         yield
         return
@@ -200,7 +206,7 @@ def who_leads(
 
 
 def document_failover(console: Console, failover: Failover, **more: Any) -> None:
-    """Print the same as JSON."""
+    """Print the result of a fault as JSON, with the additional fields in ``more``."""
     fields = {
         name: value
         for name, value in msgspec.structs.asdict(failover).items()

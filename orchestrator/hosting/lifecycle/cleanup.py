@@ -18,7 +18,10 @@ _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 class CleanupStack(ExitStack):
-    """Lets signals leave the block like an exception, and ignores them during the clean-up."""
+    """An ExitStack whose callbacks also run after Ctrl-C, SIGTERM or SIGHUP.
+
+    Inside the block, these signals raise an exception. During the clean-up, they are ignored.
+    """
 
     def __init__(self, *, signals: bool = True) -> None:
         """Pass ``signals=False`` if the process handles signals itself."""

@@ -38,7 +38,7 @@ class AppliedSetting(msgspec.Struct, frozen=True):
 
 
 class Difference(msgspec.Struct, frozen=True):
-    """In what a node or the gateway is outdated."""
+    """The outdated build and settings of one node, or of the gateway."""
 
     name: str
     build: Change | None
@@ -49,7 +49,7 @@ class Difference(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """What the processes that answer lack."""
+    """How the running processes differ from cluster.yaml and from the installed build."""
 
     build: str
     """The installed build."""

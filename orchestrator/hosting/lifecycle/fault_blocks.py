@@ -1,7 +1,9 @@
-"""Faults of Python calls, which may or may not become the subject of a ``with`` block.
+"""Lets the faults of ``Cluster`` work both as plain calls and in ``with`` statements.
 
-A call can't know whether a block follows. So it removes the faults that it replaces, like a command
-without ``--for``. A block lists them again, so that they are in force after its end.
+Suppose that a link has a delay of 10 ms, and ``cluster.link(...)`` sets 50 ms. A plain call
+replaces the old fault for good, but after a ``with`` block, the 10 ms must apply again. The call
+can't know how it is used. So it always removes the old fault from the fault list, and entering a
+block puts that fault back.
 """
 
 from contextlib import suppress
@@ -28,7 +30,10 @@ class ScriptFault:
         self._before = self._after = FaultList()
 
     def remove_replaced(self) -> None:
-        """Remove from the list what this fault replaces. That changes no rule of a node."""
+        """Remove the earlier faults that this fault overrides from the fault list.
+
+        The nodes are not affected, because they already apply this fault instead.
+        """
         if self._verb in STATE_AFTER or not has_fault_file(self._paths):
             return
         with suppress(NoCluster, DiskFull), update_faults(self._paths) as file:
@@ -36,7 +41,10 @@ class ScriptFault:
             file.save(self._after)
 
     def restore_replaced(self) -> None:
-        """List the replaced faults again, unless a later change, such as `heal`, may end them."""
+        """Put the faults that :meth:`remove_replaced` has removed back into the fault list.
+
+        If the list has changed meanwhile, for example through `heal`, they stay removed.
+        """
         if self._before == self._after:
             return
         with update_faults(self._paths) as file:
@@ -59,7 +67,7 @@ class ScriptFault:
 
 
 def _without_replaced(faults: FaultList, fault_id: str) -> FaultList:
-    """Return the list as if this fault had been added as a lasting one, but keep its id."""
+    """Return the list without the earlier faults that the fault ``fault_id`` overrides."""
     for index, link in enumerate(faults.links):
         if link.id == fault_id:
             lasting = FaultList(links=faults.links[:index]).with_link_fault(replace(link, id=""))

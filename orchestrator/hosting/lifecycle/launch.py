@@ -74,7 +74,9 @@ def _resume_paused(children: dict[str, Child], notify: Callable[[str], None]) ->
 
 
 def reach_supervisor(paths: Paths, notify: Callable[[str], None]) -> None:
-    """Wait until the supervisord of this folder takes commands, or end it if it has no nodes.
+    """Wait until the supervisord of this folder answers, and resume it if it is paused.
+
+    If it stays silent and no node runs, kill it, so that `up` can start a new supervisord.
 
     Raises:
         TryAgain: supervisord does not answer, while its nodes work.
@@ -102,7 +104,10 @@ def kill_orphans(paths: Paths, notify: Callable[[str], None]) -> None:
 
 
 def await_stopping_nodes(paths: Paths, _notify: Callable[[str], None]) -> None:
-    """Wait for the end of nodes whose restart was interrupted, so that they are started again."""
+    """Wait until the nodes that an interrupted restart was stopping have exited.
+
+    Otherwise, `up` would take them for running nodes, and would not start them.
+    """
     names = [node.name for node in load_existing(paths).nodes if node.wanted == STOPPED]
     for _ in polling(STOP_SECONDS, 0.02):
         children = Supervisor(paths).children()

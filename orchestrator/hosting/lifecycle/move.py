@@ -1,9 +1,15 @@
 """Moves a stopped cluster to other addresses.
 
 The addresses are in the log and in every snapshot, so a move makes a new cluster with the same
-data. It builds the new folders in ``Paths.moving``, stores the old state there, and exchanges the
-folders. Saving cluster.json commits the move: a repair undoes it before that point, and completes
-it afterwards. Both states are bootstrapped, so no command creates empty folders in between.
+data:
+
+1. Build the new data folders in ``Paths.moving``, and save a copy of the old cluster.json there.
+2. Exchange the old data folders for the new folders.
+3. Save the new cluster.json, which commits the move.
+
+:func:`repair_move` undoes a move that was interrupted before step 3, and completes any other move.
+Both versions of cluster.json have ``bootstrapped`` set, so no command creates empty data folders
+during the exchange.
 
 The caller holds the lock, no process runs, and the durability is not ``memory``.
 """
@@ -49,7 +55,8 @@ class DamagedFolder(BadConfiguration):
 def move_obstacle(paths: Paths, state: ClusterState, *, is_copy: bool = False) -> str:
     """Return what prevents a move, without reading any data; empty if nothing does.
 
-    A copy of a cluster can't keep any port of its original, so its nodes lose their own ports, too.
+    A node with a custom name or peer port normally prevents a move. With ``is_copy`` it does not,
+    because a copied cluster must give up all ports of its original anyway.
     """
     if state.change is not None or len(state.voters()) < len(state.nodes):
         return "a change of members is not finished"
@@ -72,9 +79,10 @@ def move_obstacle(paths: Paths, state: ClusterState, *, is_copy: bool = False) -
 def move_cluster(
     paths: Paths, old: ClusterState, new: ClusterState, spec: Spec, notify: Callable[[str], None]
 ) -> None:
-    """Move the data to the nodes of ``new``, give that state a new id, and save it.
+    """Move the data from the addresses in ``old`` to the addresses in ``new``.
 
-    The old folders are kept until :func:`end_move`.
+    ``new`` gets a new cluster id, and is saved as cluster.json. The old data folders are kept until
+    :func:`end_move`.
 
     Raises:
         DamagedFolder: nothing was changed.
@@ -179,7 +187,10 @@ def _was_copied_in_use(paths: Paths) -> bool:
 def _build_folders(
     paths: Paths, new: ClusterState, spec: Spec, found: Salvage, notes: ProgressNotes
 ) -> None:
-    """Create the new folders from a node's kind of snapshot, which has sessions and history."""
+    """Create the new data folders from the snapshot and the log in ``found``.
+
+    Each folder gets a snapshot of the whole state machine, including its sessions and history.
+    """
     staged = _staged(paths)
     make_folder(_kept(paths).nodes)
     machine = replay(found.snapshot, found.log.entries, notes)
@@ -202,10 +213,10 @@ def _require_space(paths: Paths, size: int) -> None:
 
 
 def _clock_of(paths: Paths, found: Salvage) -> ClockRecord | None:
-    """Return the record by which the new nodes count the time of the stop.
+    """Return the clock record that tells the new nodes how long the cluster was stopped.
 
-    A node that lacks entries may not know for how long the clock had stopped before them. Among
-    the others, the earliest time expires no key too soon.
+    Only nodes with a complete log are considered, because the record of a lagging node may be
+    outdated. The record that gives the earliest time is chosen, so that no key expires too soon.
     """
     records = {}
     for name, own in found.findings.items():
@@ -224,7 +235,10 @@ def _move_folder(name: str, source: Paths, target: Paths) -> None:
 
 
 def _complete(paths: Paths, new: ClusterState) -> None:
-    """Delete the settings with the old addresses, and leave the old folders to ``end_move``."""
+    """Finish a committed move: delete the settings files, which contain the old addresses.
+
+    The old data folders are set aside until :func:`end_move` deletes them.
+    """
     for file in (*paths.run.glob("*.json"), paths.conf):
         file.unlink(missing_ok=True)
     sync_folder(paths.run)

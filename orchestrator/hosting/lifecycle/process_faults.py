@@ -1,8 +1,8 @@
-"""Lists the faults of processes, and gives a process the state that its faults demand.
+"""Records kills, stops and pauses in the fault list, and restores processes when faults end.
 
-A process is down while any fault has ended it, else paused while any fault has paused it, and runs
-again when its last fault has ended. The list is changed before the process gets a signal. On a
-full disk a fault is injected without being listed.
+Several faults can apply to one process. A kill or a stop takes precedence over a pause, and the
+process runs again when its last fault has ended. The list is changed before the process gets a
+signal. On a full disk, a fault is injected without being recorded.
 """
 
 import signal
@@ -36,17 +36,19 @@ class Restored(NamedTuple):
     at_ms: float
     """When the first process was started or continued, on CLOCK_MONOTONIC."""
     states: dict[str, str]
-    """The state of each process: ``up``, or what other faults demand."""
+    """The state of each process: ``up``, unless another fault keeps it down or paused."""
     started: list[str]
     resumed: list[str]
     """The processes that were paused, and run again."""
 
 
 def accepts_fault(paths: Paths, name: str, state: str) -> bool:
-    """Return whether a fault can give a node or the gateway this state, for commands and steps.
+    """Return whether a node or the gateway can be killed, stopped or paused, as ``state`` says.
 
-    It needs no process if another fault keeps it down, because the new fault may last longer. A
-    kill or a stop also keeps supervisord from starting a program again that has crashed.
+    Normally, it must have a process. There are two exceptions:
+
+    - Another fault keeps it down. The new fault is accepted, because it may last longer.
+    - It has crashed, and supervisord is about to restart it. A kill or a stop prevents that.
     """
     supervisor = Supervisor(paths)
     child = supervisor.gateway() if name == GATEWAY else supervisor.children().get(name)
@@ -58,7 +60,11 @@ def accepts_fault(paths: Paths, name: str, state: str) -> bool:
 
 
 def add_process_fault(paths: Paths, fault: ProcessFault) -> None:
-    """Add a fault to the list. Earlier faults of processes that run have ended in another way."""
+    """Add a fault to the fault list.
+
+    If one of its processes runs although the list has an earlier fault for it, that entry is
+    outdated, and is removed.
+    """
     with update_faults(paths) as file, suppress(DiskFull):
         listed = [name for name in fault.names if file.faults.process_state(name) != UP]
         processes = find_processes(Supervisor(paths), listed) if listed else {}
@@ -73,9 +79,10 @@ def restore_processes(
     *,
     may_start: bool,
 ) -> Restored:
-    """End faults by a change of the list, and restore these processes as far as the rest allows.
+    """Remove faults from the fault list with ``change``, and start or resume these processes.
 
-    This does not wait for the lock of the cluster, nor for the nodes.
+    A process stays down or paused if a remaining fault applies to it. This does not wait for the
+    lock of the cluster, nor until the nodes are ready.
 
     Raises:
         NoCluster: the cluster does not run.
@@ -127,7 +134,10 @@ def _apply_states(paths: Paths, states: dict[str, str], *, may_start: bool) -> R
 
 
 def pause_processes(processes: Mapping[str, Process]) -> None:
-    """SIGSTOP processes. A new process must run its program first, not a copy of supervisord."""
+    """Send SIGSTOP to processes, and wait until they are paused.
+
+    If supervisord has only just forked a process, this first waits for its ``exec``.
+    """
     for name, process in processes.items():
         for _ in polling(_SIGNAL_SECONDS, 0.001):
             if f"{name}.json" in arguments_of(process.pid) or not is_alive(process):
@@ -142,7 +152,10 @@ def _is_paused(process: Process) -> bool:
 
 
 def _store_wanted(paths: Paths, names: Collection[str]) -> None:
-    """Store the wanted states, unless a command runs. They only explain why a node is down."""
+    """Record in cluster.json whether these nodes should be up, killed, stopped or paused.
+
+    This is skipped if another command holds the lock: the record only explains why a node is down.
+    """
     with suppress(TryAgain), locked(paths, "undo", seconds=0.0):
         state = load_existing(paths)
         faults = FaultFile(paths).faults

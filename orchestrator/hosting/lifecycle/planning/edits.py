@@ -125,7 +125,10 @@ class Edits:
         return f"evict {keys} if the data is above cache.max_bytes"
 
     def comparison(self) -> Comparison:
-        """Return what the processes that answer lack now, and the command that updates them."""
+        """Return the outdated builds and settings of the processes that answer.
+
+        Each difference names the command that updates the process.
+        """
         build, command, problem = self._request.build, str(self._remedy()), ""
         if self._file_problems:
             error = error_of(self._file_problems)
@@ -205,9 +208,10 @@ class Edits:
 
 
 def size_difference(file_name: str, state: ClusterState, wanted: int) -> Iterator[Refusal]:
-    """Yield how a cluster gets the size in cluster.yaml, unless it has that size.
+    """Yield a refusal if the cluster's size differs from ``wanted``, the size in cluster.yaml.
 
-    The difference counts as an edit, unless a command such as `scale` has chosen the size.
+    Its remedy is `up` or `scale`. It lists ``nodes`` as an edited setting, unless the difference
+    comes from a command such as `scale`.
     """
     size = len(state.nodes)
     if wanted != size and state.change is None:

@@ -59,7 +59,7 @@ class Observed(msgspec.Struct, kw_only=True):
     node_settings: dict[str, SharedSettings] = {}
     """The settings with which each node runs, or has last run."""
     settings: SettingsByProcess = {}
-    """The same as text, and for the gateway too. An older node lacks the newer settings."""
+    """The settings of each node and of the gateway, as text. Older nodes lack newer settings."""
     wanted_gateway: dict[str, str] = {}
     """The settings that the gateway would get, with the paths of this host."""
     gateway_must_restart: bool = False
@@ -79,11 +79,11 @@ class Observed(msgspec.Struct, kw_only=True):
     used_ports: dict[str, str] = {}
     """Describes the needed ports that other programs use, by the setting that chooses them."""
     suggested_base_port: int = 0
-    """A free range of ports, for the advice about these ports."""
+    """A free ``base_port`` to suggest if the needed ports are in use."""
     unusable_addresses: dict[str, str] = {}
     """The addresses at which the gateway can't listen, by their settings."""
     file_limit: int | None = None
-    """How many files this command may open, and so may a supervisord that it starts."""
+    """This command's limit of open files, which a new supervisord would inherit."""
     supervisor_file_limit: int | None = None
     missing_bytes: int = 0
     """The disk space that is missing for new or larger segments of the log."""
@@ -99,7 +99,7 @@ class Observed(msgspec.Struct, kw_only=True):
 
     @property
     def settings_of_running_nodes(self) -> dict[str, SharedSettings]:
-        """The settings with which these nodes are known to start."""
+        """The stored settings of each node that has a process."""
         return {name: found for name, found in self.node_settings.items() if name in self.running}
 
     @property
@@ -111,5 +111,8 @@ class Observed(msgspec.Struct, kw_only=True):
 
     @property
     def is_running(self) -> bool:
-        """Whether there is a supervisord that `up` keeps."""
+        """Whether supervisord runs, and `up` can go on using it.
+
+        This is False if the data was in memory and is lost, because `up` then starts afresh.
+        """
         return self.supervisor is not None and not self.has_lost_data

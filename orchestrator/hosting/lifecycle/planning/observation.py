@@ -53,12 +53,13 @@ def read_request(
 def observe_cluster(
     paths: Paths, request: Request, reservations: ExitStack | None = None
 ) -> Observed:
-    """Look at the state folder, the processes and the host.
+    """Inspect the state folder, the processes and the host, for the planner.
 
     ``reservations`` keeps other clusters from choosing the same ports until it is closed.
 
     Raises:
-        OrchestratorError: the folder or its processes can't be inspected, or are of another file.
+        OrchestratorError: the folder or its processes can't be inspected, or they belong to
+            another cluster.yaml.
     """
     run = run_in(paths.run)
     seen = _observe_for_wipe(paths, run) if request.wipe else _observe_existing(paths, request, run)
@@ -197,7 +198,10 @@ def _observe_ports(paths: Paths, spec: Spec, seen: Observed, state: ClusterState
 
 
 def _missing_bytes(paths: Paths, spec: Spec, seen: Observed, state: ClusterState) -> int:
-    """Return the space that the fullest disk lacks for segments, which nodes allocate whole."""
+    """Return how many bytes of disk space are missing for new or larger log segments.
+
+    A node allocates each segment in full. With several disks, the largest shortage is returned.
+    """
     needs = {}
     for name in [*state.voters(), *next_names(state, state.missing_nodes(spec.nodes))]:
         if not state.bootstrapped or name not in state.voters():

@@ -74,7 +74,10 @@ class Refusal(msgspec.Struct, frozen=True):
 
 
 def error_of(refusals: list[Refusal]) -> OrchestratorError:
-    """Return an error with all reasons. Only the remedies for the first can work at once."""
+    """Return one error with the reasons of all refusals, and the remedies of the first.
+
+    The other remedies may only work once the first problem is solved.
+    """
     first = refusals[0]
     return first.error_class("\n".join(refusal.reason for refusal in refusals), hint=first.hint)
 
@@ -92,12 +95,12 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     left_out: list[Refusal]
     """The edits that the steps do not apply."""
     refusals: list[Refusal]
-    """If there are any, `up` only repairs what an interrupted command has left, and fails."""
+    """The reasons why `up` fails. It still cleans up after an interrupted command first."""
     warnings: list[str]
     comparison: Comparison
-    """What the running processes lack before the steps."""
+    """The outdated builds and settings of the running processes, before any step has run."""
     may_cure: bool
-    """Whether there are outdated nodes that `up` would restart at once if they were stuck."""
+    """Whether `up` should watch for stuck nodes, because it may restart them with new settings."""
 
     def has(self, action: Action) -> bool:
         """Return whether the plan has a step of this kind."""

@@ -65,7 +65,10 @@ def _start_nodes(seen: Observed, state: ClusterState) -> Iterator[Step]:
 
 
 def _apply_edits(seen: Observed, state: ClusterState, edits: Edits) -> Iterator[Step]:
-    """Yield the steps for running nodes. From the change of members on, they need a leader."""
+    """Yield the steps that apply the edits of cluster.yaml to running nodes.
+
+    The restart of stuck nodes comes early, because all steps after it need a leader.
+    """
     if eviction := edits.eviction():
         yield Step(Action.EVICT, eviction)
     if stuck := edits.stuck_restarts:

@@ -31,7 +31,10 @@ from .target import target_of
 def observe_processes(
     paths: Paths, request: Request, state: ClusterState, view: ClusterView | None
 ) -> Observed:
-    """Return what is known without a look at ports or folders. No ``view``: nothing answers."""
+    """Observe the builds and the settings of the processes, without checking ports or data.
+
+    Pass None as ``view`` if no process answers. The result then has only their stored settings.
+    """
     supervisor = Supervisor(paths)
     seen = Observed(state=state, view=view, records_file=records_file(paths, state))
     seen.restart_policy = supervisor.restart_policy()
@@ -99,13 +102,16 @@ def compare(paths: Paths, state: ClusterState, view: ClusterView) -> Comparison:
 
 
 def _unedited_spec(state: ClusterState) -> Spec:
-    """Return a stand-in for cluster.yaml, with the settings that the state has, too."""
+    """Return a stand-in for an unusable cluster.yaml, from ``state`` and the defaults."""
     fields = ("cluster", "host", "base_port", "authentication", "durability")
     return Spec(**{field: getattr(state, field) for field in fields})
 
 
 def size_edit_warning(paths: Paths, state: ClusterState) -> str:
-    """Return how to apply an edit of ``nodes``, also to a stopped cluster; empty without one."""
+    """Return a warning if ``nodes`` was edited in cluster.yaml but not applied; otherwise "".
+
+    The warning names the command that applies the edit. The cluster need not run.
+    """
     wanted = read_nodes_in_file(paths, state) or len(state.nodes)
     found = size_difference(paths.file_name, state, wanted)
     return "".join(refusal.warning for refusal in found if refusal.settings)

@@ -26,10 +26,10 @@ from .target import has_moved, identity_edits, target_of
 
 
 def find_refusals(request: Request, seen: Observed, state: ClusterState) -> list[Refusal]:
-    """Return why the observed cluster can't become ``state``.
+    """Return the reasons why `up` can't bring the observed cluster to the target ``state``.
 
-    The user follows the remedies for the first refusal. So the remedies that stop the cluster come
-    after all problems that would keep it from starting again.
+    The order matters, because the user only sees the remedies of the first refusal. Problems that
+    prevent a start come first, so that nobody is told to stop a cluster that can't start again.
     """
     found = [
         *seen.failed_checks,
@@ -69,7 +69,10 @@ def refusals_of_recovery(request: Request, old: ClusterState) -> list[Refusal]:
 
 
 def run_edits(request: Request, seen: Observed) -> dict[str, Change]:
-    """Return the edits of the settings that supervisord and all nodes must get at once."""
+    """Return the edits of ``authentication`` and ``restart``.
+
+    These settings can only change when supervisord and all nodes are restarted together.
+    """
     spec = request.spec
     before = {
         "authentication": str((seen.state or spec).authentication).lower(),
@@ -112,7 +115,11 @@ def _other_durability(
 
 
 def _new_size(request: Request, old: ClusterState) -> int:
-    """Return the size of a cluster that replaces this one, so that no edit of it is lost."""
+    """Return the number of nodes to advise for a cluster that replaces ``old``.
+
+    This is ``nodes`` of cluster.yaml, unless a command such as `scale` has chosen another size
+    since the last edit of that setting.
+    """
     wanted = request.spec.nodes
     return len(old.voters()) if wanted == old.nodes_in_file and old.is_size_intended else wanted
 
@@ -183,7 +190,10 @@ def _missing_space(request: Request, seen: Observed) -> Iterator[Refusal]:
 def _too_few_descriptors(
     request: Request, seen: Observed, state: ClusterState
 ) -> Iterator[Refusal]:
-    """Check the limit of supervisord, which the nodes inherit, and which it has from `up`."""
+    """Yield a refusal if the nodes may not open enough files for ``limits.clients``.
+
+    Nodes inherit the limit of supervisord. A new supervisord inherits the limit of this command.
+    """
     needed = request.spec.clients + DESCRIPTORS_BESIDE_CLIENTS
     keeps_supervisor = seen.is_running and not any(refusal_while_running(request, seen, state))
     limit = seen.supervisor_file_limit if keeps_supervisor else seen.file_limit
@@ -219,7 +229,10 @@ def _unusual_cluster(
 
 
 def _unknown_settings(request: Request, seen: Observed) -> Iterator[Refusal]:
-    """Refuse a setting that the nodes would not know after a restart, because they refuse it."""
+    """Yield a refusal if cluster.yaml has a setting that is too new for the nodes.
+
+    supervisord may start the nodes from an older installation, which rejects unknown settings.
+    """
     if not seen.starts_other_build:
         return
     defaults, wanted = (settings_as_text(shared_values(spec)) for spec in (DEFAULTS, request.spec))

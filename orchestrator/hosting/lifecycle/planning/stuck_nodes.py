@@ -99,9 +99,10 @@ def _serves(before: ClusterView, view: ClusterView) -> bool:
 
 
 def _only_follows_elections(node: NodeView, before: ClusterView, view: ClusterView) -> bool:
-    """Return whether a node has no backlog while leaders come and go.
+    """Return whether a node only seems to make progress, because the leader keeps changing.
 
-    Each new leader appends an entry (§8). To apply that entry is no progress.
+    Each new leader appends an entry (§8), so the applied index rises even in a stuck cluster. A
+    node that works through a backlog or a snapshot makes real progress.
     """
     if node.applied is None or node.reported.snapshot_progress or _leader_lasts(before, view):
         return False

@@ -15,7 +15,11 @@ from .inputs import Observed, Request
 
 
 def target_of(request: Request, seen: Observed) -> tuple[ClusterState, Spec]:
-    """Return a new state, without the nodes to add, and the settings with its speed."""
+    """Return the state and the settings that the cluster should have after `up`.
+
+    The state does not yet include the nodes that `up` adds. The settings include the slower timings
+    of ``--slow``.
+    """
     spec = request.spec
     state = _with_addresses(request, seen)
     state.cluster = spec.cluster
@@ -40,7 +44,7 @@ def target_of(request: Request, seen: Observed) -> tuple[ClusterState, Spec]:
 
 
 def identity_edits(old: ClusterState | None, new: ClusterState) -> dict[str, Change]:
-    """Return the changes of the name and of the addresses, by their settings."""
+    """Return the changes of ``cluster``, ``host`` and ``base_port``, keyed by these names."""
     before, after = (
         # The name is empty after cluster.json was rebuilt.
         {"cluster": state.cluster or new.cluster, "host": state.host}
