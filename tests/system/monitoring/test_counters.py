@@ -8,7 +8,7 @@ from raftcache.status import Status
 from tests.support.paths import ROOT
 from tests.support.simulated_nodes import ready
 
-PAGE = ROOT / "docs" / "operate/monitoring.md"
+PAGE = ROOT / "docs" / "reference/metrics.md"
 
 
 @pytest.mark.completeness
