@@ -12,8 +12,10 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from raftcache.protocol.fault_rules import FaultRule
+
     from .admin.observe.failover import Failover
-    from .admin.observe.view import ClusterView
+    from .admin.observe.view import ClusterView, NodeView
     from .errors import (
         BadConfiguration,
         CheckFailed,
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
         UsageError,
     )
     from .hosting.cluster import Cluster
+    from .hosting.lifecycle.start import StartResult
+    from .hosting.lifecycle.stop import Leftovers, StopResult
     from .hosting.temporary import temporary_cluster
 
 __all__ = [
@@ -33,10 +37,15 @@ __all__ = [
     "Cluster",
     "ClusterView",
     "Failover",
+    "FaultRule",
+    "Leftovers",
     "NoCluster",
     "NoMajority",
     "NoQuorum",
+    "NodeView",
     "OrchestratorError",
+    "StartResult",
+    "StopResult",
     "TryAgain",
     "UsageError",
     "temporary_cluster",
@@ -45,6 +54,11 @@ _MODULES = {
     "Cluster": ".hosting.cluster",
     "ClusterView": ".admin.observe.view",
     "Failover": ".admin.observe.failover",
+    "FaultRule": "raftcache.protocol.fault_rules",
+    "Leftovers": ".hosting.lifecycle.stop",
+    "NodeView": ".admin.observe.view",
+    "StartResult": ".hosting.lifecycle.start",
+    "StopResult": ".hosting.lifecycle.stop",
     "temporary_cluster": ".hosting.temporary",
 }
 """The module of each name that is not in ``errors``."""

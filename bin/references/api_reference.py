@@ -1,43 +1,32 @@
-"""Generates the reference of the Python API from the source of its public names."""
+"""Generates the reference of the Python API from the source of the names in ``public_names``."""
 
 import ast
 import inspect
 import re
 import textwrap
 from collections.abc import Iterator
-from functools import cache
 from itertools import pairwise
 from typing import Any, NamedTuple, get_overloads
 
 import raftcache_orchestrator
 
 from raftcache import client
-from raftcache.client import recipes
 from raftcache.client.requests import records, value_codecs
 
-MODULES = (client, recipes, raftcache_orchestrator)
+from .inspection import by_title, entry_of, is_project_module, parsed, public_members, title_of
+from .public_names import FIXTURES, INTERFACES, MODULES, SPECIAL_METHODS
+
 COLUMNS = 100
 
 _SOURCE = (client.__path__[0].removesuffix("client"), *raftcache_orchestrator.__path__)
-_PACKAGES = ("raftcache.", "orchestrator.")
-_OPERATORS = {"__contains__", "__getitem__", "__setitem__", "__delitem__", "__iter__", "__len__"}
-_RETURNED = {
-    *("Cluster", "Deferred", "FailedJob", "Held", "Session"),
-    *(
-        f"{kind}{name}"
-        for kind in ("", "Async")
-        for name in ("Job", "Namespace", "Pipeline", "Watch")
-    ),
+_IMPLIED = {name for name in SPECIAL_METHODS if re.search("enter|exit|next|aiter", name)}
+"""The docstring of a class describes its use in ``with`` and ``for``, instead of these methods."""
+_REMARKS = {
+    "FaultRule": "`Cluster.link` takes it as `harm`, and ignores its `peer` and `direction`. "
+    "The keyword arguments of `link` do the same without this class."
 }
-"""Classes whose objects are returned by methods, and not created by programs."""
-_SHOWN = {
-    "ClusterView": ["leader", "term", "quorum", "ready", "running"],
-    "Held": ["name", "fence", "remaining", "at_risk", "lost", "check"],
-    "Session": ["id", "ttl_ms", "ended"],
-}
-"""The other members of these classes are internal."""
-_INTERNAL = {"Cluster": {"client_endpoints", "options", "paths", "state"}}
-"""These members are internal too, as is ``fields`` of operations."""
+"""What users need to know about a class whose docstring describes its use inside the nodes."""
+_INSTALLED_AS = {"orchestrator.testing": "raftcache_orchestrator.testing"}
 _SAME_METHODS = {"NearCache": "Client", "Election": "Lock", "Semaphore": "Lock"}
 """Classes that share methods with another one, under which these are described."""
 _SECTIONS = ("Args:", "Attributes:", "Raises:", "Returns:")
@@ -56,45 +45,56 @@ def api() -> str:
     """Return an index, and a section for each public name of each module."""
     index = ["| module | names |", "| --- | --- |"]
     sections = []
-    for module in MODULES:
-        names = sorted(module.__all__, key=_rank)
-        index.append(f"| `{module.__name__}` | {', '.join(map(_link, names))} |")
-        sections.append(f"## {module.__name__}")
-        for name in names:
-            sections += [f"### {name}", *_describe(name, getattr(module, name))]
+    described = set[str]()
+    for module, listed in MODULES.items():
+        heading = _INSTALLED_AS.get(module, module)
+        names = sorted((title_of(f"{module}.{name}") for name in listed.public), key=_rank)
+        index.append(f"| `{heading}` | {', '.join(map(_link, names))} |")
+        if new := [name for name in names if name not in described]:
+            note = f"In a clone, this module is `{module}`." if heading != module else ""
+            sections += [f"## {heading}", note, *_sections(new)]
+            described.update(new)
+    sections += [
+        "## Interfaces",
+        "These names stand for any object with the listed methods. You do not import them.",
+        *_sections(list(INTERFACES)),
+    ]
     return "\n\n".join(["\n".join(index), *filter(None, sections)]) + "\n"
 
 
-@cache
-def _public() -> dict[str, Any]:
-    return {name: getattr(module, name) for module in MODULES for name in module.__all__}
+def _sections(names: list[str]) -> list[str]:
+    return [part for name in names for part in (f"### {name}", *_describe(name, by_title()[name]))]
 
 
 def _rank(name: str) -> tuple[bool, bool, str, bool]:
     """Sort the clients first, errors last, and each asyncio class after its blocking one."""
-    value = _public()[name]
+    value = by_title()[name]
     stem = name.lower().removeprefix("async").lstrip("_")
     is_error = inspect.isclass(value) and issubclass(value, Exception)
     return is_error, stem != "client", stem, stem != name.lower()
 
 
 def _describe(name: str, value: Any) -> list[str]:
-    if getattr(value, "__name__", None) != name:
+    if name in FIXTURES:
+        return _fixture(name, inspect.unwrap(value))
+    if getattr(value, "__name__", None) != name.rpartition(".")[2]:
         return _constant(name)
     if inspect.isfunction(value):
         method = _method(inspect.unwrap(value))
         return [_code(method.declaration), _markdown(method.doc)]
     members = _members(value)
     created = members.pop("__init__", None)
-    bases = [_link(base.__name__) for base in value.__bases__ if base in _public().values()]
+    bases = [_link(base.__name__) for base in value.__bases__ if base in by_title().values()]
     parts = [
-        _code(created.declaration.replace("__init__", name)) if created else "",
+        _code(created.declaration.replace("__init__", value.__name__)) if created else "",
         _markdown(inspect.cleandoc(vars(value)["__doc__"])),
         f"A subclass of {', '.join(bases)}." if bases else "",
+        "" if created else _how_to_get(name, value),
+        _markdown(_REMARKS.get(name, "")),
     ]
     twin = name.removeprefix("Async") if name.startswith("Async") else None
     if owner := twin or _SAME_METHODS.get(name):
-        theirs = _members(_public()[owner])
+        theirs = _members(by_title()[owner])
         is_same = _is_twin if twin else _is_same_method
         shared = {
             own: members.pop(own)
@@ -105,6 +105,38 @@ def _describe(name: str, value: Any) -> list[str]:
         lacking = [own for own in theirs if own not in known]
         parts += _references(owner, shared, lacking if twin else [])
     return parts + _member_parts(name, members)
+
+
+def _fixture(name: str, function: Any) -> list[str]:
+    """Describe a pytest fixture by the value that a test receives."""
+    returned = _unquoted(parsed(function).body[0].returns)
+    received = re.sub(r"^Iterator\[(.*)\]$", r"\1", returned)
+    doc = f"A [pytest fixture](fixture.md). {inspect.getdoc(function)}"
+    return [_code(f"{name}: {received}"), _markdown(doc)]
+
+
+def _how_to_get(name: str, kind: type) -> str:
+    """Say how a program gets an instance of a class whose constructor is not shown."""
+    if origin := entry_of(kind).origin:
+        owner, _, member = origin.partition(".")
+        has_heading = (
+            member
+            and not owner.startswith("Async")
+            and _members(by_title()[owner])[member].is_method
+        )
+        return f"You get it from [`{origin}`](#{_anchor(origin if has_heading else owner)})."
+    if name in INTERFACES:
+        return "Pass any object that has these methods."
+    if issubclass(kind, Exception):
+        return ""
+    parameters = inspect.signature(kind).parameters.values()
+    required = [
+        f"{one.name}=…" if one.kind is one.KEYWORD_ONLY else one.name
+        for one in parameters
+        if one.default is one.empty
+    ]
+    more = ", …" if len(required) < len(parameters) else ""
+    return f"Create it with its fields as arguments: `{name}({', '.join(required)}{more})`."
 
 
 def _is_same_method(member: Member, other: Member) -> bool:
@@ -152,7 +184,7 @@ def _member_parts(owner: str, members: dict[str, Member]) -> list[str]:
 def _constant(name: str) -> list[str]:
     """Describe a constant or an alias by its assignment, in the module that has it."""
     for module in (client, records, value_codecs):
-        if member := dict(_attributes(_parsed(module).body)).get(name):
+        if member := dict(_attributes(parsed(module).body)).get(name):
             declaration = re.sub(r"Final\[(.*?)\] = .*", r"\1", member.declaration)
             return [_code(declaration), _markdown(member.doc)]
     raise LookupError(f"{name} is public, but its assignment was not found")
@@ -163,31 +195,35 @@ def _members(kind: type) -> dict[str, Member]:
     documented = {
         ancestor
         for base in kind.__mro__[1:]
-        if base in _public().values()
+        if base in by_title().values()
         for ancestor in base.__mro__
     }
     found: dict[str, Member] = {}
     for base in reversed(kind.__mro__):
-        if base not in documented and base.__module__.startswith(_PACKAGES):
+        if base not in documented and is_project_module(base.__module__):
             for variable, written in _type_arguments(base):
                 for name, member in found.items():
                     declaration = re.sub(rf"\b{variable}\b", written, member.declaration)
                     found[name] = member._replace(declaration=declaration)
             found |= _own_members(base)
-    if issubclass(kind, Exception):  # their docstrings describe the attributes
-        found = {name: member for name, member in found.items() if member.doc or name == "code"}
-    if issubclass(kind, Exception) or kind.__name__ in _RETURNED:
-        found.pop("__init__", None)
-    special = {"__init__", *_OPERATORS}
-    names = [name for name in found if name[0] != "_" or name in special]
-    internal = _INTERNAL.get(kind.__name__, {"fields"})
-    return {name: found[name] for name in _SHOWN.get(kind.__name__, names) if name not in internal}
+    entry = entry_of(kind)
+    in_docstring = re.findall(r"(?m)^ +(\w+): ", (kind.__doc__ or "").partition("Attributes:")[2])
+    shown = public_members(kind) - _IMPLIED - set(in_docstring)
+    if not entry.origin:
+        shown.add("__init__")
+    found = {name: member for name, member in found.items() if name in shown}
+    for name, member in found.items():
+        if member.declaration == name:
+            if name not in entry.types:
+                raise LookupError(f"{kind.__name__}.{name} is public, so annotate its type")
+            found[name] = member._replace(declaration=f"{name}: {entry.types[name]}")
+    return found
 
 
 def _type_arguments(kind: type) -> Iterator[tuple[str, str]]:
     """Yield the type variables of the bases of a class, each with the type that it passes."""
     bases = vars(kind).get("__orig_bases__", ())
-    for base, node in zip(bases, _parsed(kind).body[0].bases, strict=False):
+    for base, node in zip(bases, parsed(kind).body[0].bases, strict=False):
         if isinstance(node, ast.Subscript):
             arguments = node.slice.elts if isinstance(node.slice, ast.Tuple) else [node.slice]
             variables = getattr(base.__origin__, "__parameters__", ())
@@ -196,7 +232,7 @@ def _type_arguments(kind: type) -> Iterator[tuple[str, str]]:
 
 
 def _own_members(kind: type) -> dict[str, Member]:
-    body = _parsed(kind).body[0].body
+    body = parsed(kind).body[0].body
     found = dict(_attributes(body))
     for name, value in vars(kind).items():
         function = value.fget if isinstance(value, property) else getattr(value, "func", value)
@@ -208,9 +244,11 @@ def _own_members(kind: type) -> dict[str, Member]:
                 is_coroutine=inspect.iscoroutinefunction(value)
             )
     if _is_written(init := vars(kind).get("__init__")):
-        for target, member in _attributes(_parsed(init).body[0].body):
+        for target, member in _attributes(parsed(init).body[0].body):
             if (name := target.removeprefix("self.")).isidentifier() and name != target:
-                found[name] = member._replace(declaration=name)
+                declared = found[name].declaration if name in found else member.declaration
+                declaration = declared.removeprefix("self.").partition(" = ")[0]
+                found[name] = member._replace(declaration=declaration)
     return found
 
 
@@ -221,24 +259,20 @@ def _is_written(function: Any) -> bool:
     return function.__code__.co_filename.startswith(_SOURCE)
 
 
-@cache
-def _parsed(value: Any) -> Any:
-    return ast.parse(textwrap.dedent(inspect.getsource(value)))
-
-
 def _attributes(body: list[ast.stmt]) -> Iterator[tuple[str, Member]]:
     """Yield the assignments of a block, each with the docstring that follows it."""
     for node, after in pairwise([*body, ast.Pass()]):
         if isinstance(node, ast.Assign | ast.AnnAssign):
             target = node.targets[0] if isinstance(node, ast.Assign) else node.target
             doc = ast.get_docstring(ast.Module([after], [])) or ""
-            if "ClassVar" not in (declaration := ast.unparse(node)):
-                yield ast.unparse(target), Member(declaration, doc, is_method=False)
+            declaration = re.sub(r"ClassVar\[maps\.\w+\]", "ClassVar[str]", ast.unparse(node))
+            declaration = re.sub(r"Annotated\[(\w+), Meta\(.*?\)\]", r"\1", declaration)
+            yield ast.unparse(target), Member(declaration, doc, is_method=False)
 
 
 def _method(function: Any) -> Member:
     """Describe a property, or a function by its overloads if they have more exact types."""
-    node = _parsed(function).body[0]
+    node = parsed(function).body[0]
     doc = inspect.cleandoc(function.__doc__ or "")
     if any("property" in ast.unparse(decorator) for decorator in node.decorator_list):
         return Member(f"{node.name}: {_unquoted(node.returns)}", doc, is_method=False)
@@ -248,7 +282,7 @@ def _method(function: Any) -> Member:
 
 def _signature(function: Any) -> str:
     """Return a signature with its annotations as they are written, and its default values."""
-    node = _parsed(function).body[0]
+    node = parsed(function).body[0]
     written = {
         argument.arg: argument.annotation
         for argument in ast.walk(node.args)
@@ -262,6 +296,8 @@ def _signature(function: Any) -> str:
             parameters.append("*")
         if name not in {"self", "cls"}:
             default = "" if parameter.default is parameter.empty else f" = {parameter.default!r}"
+            if type(parameter.default) is object:  # It marks an omitted argument.
+                default = " = ..."
             stars = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}.get(parameter.kind.name, "")
             parameters.append(f"{stars}{name}: {_unquoted(written[name])}{default}")
     begin = f"{'async ' * isinstance(node, ast.AsyncFunctionDef)}{node.name}("
@@ -284,6 +320,8 @@ def _markdown(doc: str) -> str:
     """Convert a docstring: paragraphs, lists, indented code, and sections such as ``Raises:``."""
     parts = []
     for block in doc.split("\n\n"):
+        if block.startswith("Compatibility with"):  # a note for contributors
+            continue
         head, _, rest = block.partition("\n")
         if head in _SECTIONS:
             entries = [
@@ -318,7 +356,11 @@ def _inline(text: str) -> str:
 
 
 def _link(name: str) -> str:
-    return f"[`{name}`](#{name.lower()})" if name in _public() else f"`{name}`"
+    return f"[`{name}`](#{_anchor(name)})" if name in by_title() else f"`{name}`"
+
+
+def _anchor(heading: str) -> str:
+    return heading.lower().replace(".", "")
 
 
 def _code(text: str) -> str:

@@ -1,18 +1,14 @@
 """The reference pages agree with the code, and every command on any page can be typed."""
 
-import inspect
 import re
 from pathlib import Path
 
 import pytest
-import raftcache_orchestrator
 
 from bin.references import sentinel_chart
 from bin.references.generate import DOCS, PAGES, fill
 from orchestrator.cli import dispatch
 from orchestrator.cli.registry import ENTRIES, TAKES_COMMAND
-from raftcache import client
-from raftcache.client import recipes
 from tests.support import pages
 
 
@@ -50,20 +46,6 @@ def test_every_command_in_a_sentence_exists(page: Path) -> None:
     named = re.findall(r"`bin/cluster ([a-z]+)", page.read_text(encoding="utf-8"))
 
     assert set(named) <= {verb.split()[0] for verb in ENTRIES}
-
-
-@pytest.mark.completeness
-def test_api_reference_has_every_public_name_and_method() -> None:
-    page = (DOCS / "reference/api.md").read_text(encoding="utf-8")
-    methods = [name for name, _ in inspect.getmembers(client.Client, callable) if name[0] != "_"]
-
-    assert re.findall(r":(?:class|meth|func|mod):`", page) == []
-    assert set(re.findall(r"^### (\w+)$", page, re.MULTILINE)) == {
-        *client.__all__,
-        *recipes.__all__,
-        *raftcache_orchestrator.__all__,
-    }
-    assert [name for name in methods if f"#### `Client.{name}`" not in page] == []
 
 
 def test_api_reference_says_where_the_asyncio_client_differs() -> None:

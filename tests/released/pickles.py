@@ -1,24 +1,21 @@
-"""Records pickles of the public objects: ``python -m tests.released.pickles COMMIT``.
+"""Records pickles of the public objects.
 
 Programs pickle results and errors, for a cache or as the result of a task. A pickle names the
-module that defined its class, which may be an internal module. This file must be able to run with
-every release.
+module that defined its class, which may be an internal module.
 """
 
-import importlib
 import inspect
 import json
 import pickle
-import sys
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
+from bin.references.inspection import find, internal_members, public_paths
+from bin.references.public_names import FIXTURES, INTERFACES
 from raftcache import client
 from raftcache.errors import RaftCacheError, RequestError
-
-from .python_names import MODULES, public_names
 
 PROTOCOL = 2
 """The oldest pickle protocol that supports classes with ``__slots__``."""
@@ -26,17 +23,12 @@ PROTOCOL = 2
 
 def public_objects() -> dict[str, Any]:
     """Return the public classes, functions and codecs, as ``module.name``."""
-    found = {}
-    for path in MODULES:
-        try:
-            module = importlib.import_module(path)
-        except ModuleNotFoundError:  # the first release has fewer modules
-            continue
-        for name in public_names(module):
-            thing = getattr(module, name)
-            if callable(thing) or isinstance(thing, client.Codec):
-                found[f"{path}.{name}"] = thing
-    return found
+    return {
+        path: thing
+        for path in public_paths()
+        if path not in INTERFACES and not path.endswith(FIXTURES)
+        if callable(thing := find(path)) or isinstance(thing, client.Codec)
+    }
 
 
 def instance_of(kind: type) -> Any:
@@ -49,7 +41,7 @@ def instance_of(kind: type) -> Any:
     if kind is client.Codec:
         return kind(str.encode, bytes.decode)
     if issubclass(kind, msgspec.Struct) and kind.__module__.startswith("raftcache."):
-        return kind(*range(1, len(kind.__struct_fields__) + 1))
+        return kind(**{name: number for number, name in enumerate(kind.__struct_fields__, 1)})
     if kind is client.State:
         return next(iter(kind))
     if kind is client.Session:
@@ -76,7 +68,10 @@ def record_pickles(path: Path) -> None:
         instance = instance_of(thing) if inspect.isclass(thing) else None
         found[name] = {"itself": _pickled(thing)}
         if instance is not None and (pickled := _pickled(instance)):
-            found[name] |= {"instance": pickled, "content": content_of(instance)}
+            content = content_of(instance)
+            for internal in internal_members(thing):
+                content.pop(internal, None)
+            found[name] |= {"instance": pickled, "content": content}
     lines = ",\n".join(f"{json.dumps(name)}: {json.dumps(entry)}" for name, entry in found.items())
     path.write_text(f"{{\n{lines}\n}}\n")
 
@@ -94,7 +89,3 @@ def _pickled(thing: Any) -> str | None:
     except (pickle.PicklingError, AttributeError, TypeError):
         return None
     return text
-
-
-if __name__ == "__main__":
-    record_pickles(Path(__file__).parent / sys.argv[1] / "pickles.json")

@@ -1,72 +1,51 @@
 """What a program finds in the public modules: names, arguments, methods, fields, fixed values."""
 
 import enum
-import importlib
 import inspect
 from inspect import Parameter, Signature
 from typing import Any, Union, get_origin
 
-MODULES = [
-    "raftcache",
-    "raftcache.client",
-    "raftcache.client.recipes",
-    "raftcache.errors",
-    "orchestrator.testing",
-    "raftcache_orchestrator",
-    "raftcache.integrations.django",
-    "raftcache.integrations.flask_caching",
-]
-_PROTOCOLS = {
-    *("__enter__", "__exit__", "__aenter__", "__aexit__", "__call__"),
-    *("__iter__", "__next__", "__aiter__", "__anext__", "__len__", "__getitem__"),
-}
-_FOREIGN_PACKAGES = {"builtins", "enum", "msgspec", "typing", "cachelib", "django", "flask_caching"}
+from bin.references.inspection import all_members, entry_of, find, public_members, public_paths
+from bin.references.public_names import FIXTURES
 
 
-def describe_modules() -> dict[str, Any]:
-    """Describe each public name of the public modules, as ``module.name``."""
+def describe_public_names() -> dict[str, Any]:
+    """Describe what a release records: the names that ``public_names`` lists as public."""
     found = {}
-    for path in MODULES:
-        module = importlib.import_module(path)
-        for name in public_names(module):
-            found[f"{path}.{name}"] = describe(getattr(module, name))
+    for path in public_paths():
+        thing = find(path)
+        described = describe(thing)
+        if inspect.isclass(thing):
+            members = described["members"]
+            described["members"] = {name: members[name] for name in sorted(public_members(thing))}
+            if entry_of(thing).origin:
+                described["call"] = None
+        # Only pytest calls a fixture, so its arguments may change.
+        found[path] = None if path.endswith(FIXTURES) else described
     return found
 
 
-def public_names(module: Any) -> list[str]:
-    """Return the names that a module offers."""
-    names = getattr(module, "__all__", None)
-    if names is None:
-        names = [
-            name
-            for name, value in vars(module).items()
-            if not name.startswith("_")
-            and getattr(value, "__module__", module.__name__) == module.__name__
-            and not inspect.ismodule(value)
-        ]
-    return sorted(names)
+def lost_since(recording: dict[str, Any]) -> list[str]:
+    """Return what a recording has and no longer works, whether it is listed as public or not."""
+    lost = []
+    for path, was in recording.items():
+        try:
+            thing = find(path)
+        except (AttributeError, KeyError):
+            lost.append(f"{path} is gone")
+        else:
+            lost += differences(was, describe(thing), path)
+    return lost
 
 
 def describe(thing: Any) -> Any:
     """Describe a class with its members, a function by its arguments, a constant by its value."""
     if not inspect.isclass(thing):
         return _describe_member(thing)
-    members = {name: _describe_member(member) for name, member in sorted(_members(thing).items())}
+    members = {name: _describe_member(member) for name, member in all_members(thing).items()}
     errors = [base.__name__ for base in thing.__mro__[1:] if issubclass(base, Exception)]
     call = None if issubclass(thing, enum.Enum) else _describe_member(thing)
     return {"call": call, "catch_as": errors, "members": members}
-
-
-def _members(thing: type) -> dict[str, Any]:
-    """Return its methods and attributes, inherited ones too, but not those of foreign classes."""
-    found: dict[str, Any] = {}
-    for base in reversed(thing.__mro__):
-        if base.__module__.partition(".")[0] in _FOREIGN_PACKAGES:
-            continue
-        for name in {*vars(base), *getattr(base, "__annotations__", {})}:
-            if not name.startswith("_") or name in _PROTOCOLS:
-                found[name] = vars(base).get(name)
-    return found
 
 
 def _describe_member(member: Any) -> Any:

@@ -16,8 +16,9 @@ from tests.support.redis_gateway import RedisGateway, single_node
 from .command_format import FORMAT_FILE, describe_format
 from .commands import describe_commands
 from .logs import FILE_NAME, record_logs
+from .metrics import describe_metrics
 from .pickles import record_pickles
-from .python_names import describe_modules
+from .python_names import describe_public_names
 from .redis_replies import record_replies
 from .releases import HERE
 from .shapes import Shape, is_shared, merged, shape_of
@@ -51,6 +52,16 @@ def write_answers(found: dict[str, Any], path: Path) -> None:
         file.write("\n}\n")
 
 
+def write_names(path: Path) -> None:
+    """Write the public Python names, the options of the commands, and the metrics."""
+    names = {
+        "python": describe_public_names(),
+        "commands": describe_commands(),
+        "metrics": describe_metrics(),
+    }
+    path.write_text(json.dumps(names, indent=1) + "\n")
+
+
 def write_redis_replies(path: Path) -> None:
     """Write the replies of the Redis gateway, with a line for each command."""
     with (
@@ -70,8 +81,7 @@ if __name__ == "__main__":
     record_logs(target / FILE_NAME)
     (target / FORMAT_FILE).write_text(json.dumps(describe_format(COMMAND_VERSION), indent=1) + "\n")
     record_pickles(target / "pickles.json")
-    names = {"python": describe_modules(), "commands": describe_commands()}
-    (target / "names.json").write_text(json.dumps(names, indent=1) + "\n")
+    write_names(target / "names.json")
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         write_files(Path(folder))
         try:

@@ -1,9 +1,15 @@
-"""The Python names and the command-line options of the releases still exist."""
+"""The Python names, the command-line options and the metrics of the releases still exist."""
+
+import json
 
 import pytest
 
+from raftcache import errors
+from raftcache.client import Session
+
 from .commands import help_page, lacks
-from .python_names import describe_modules, differences
+from .metrics import describe_metrics
+from .python_names import describe_public_names, differences, lost_since
 from .releases import RELEASES, recorded
 
 RECORDED = {release: recorded(release, "names.json") for release in RELEASES}
@@ -11,12 +17,38 @@ RECORDED = {release: recorded(release, "names.json") for release in RELEASES}
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_public_names_are_called_as_before(release):
-    now = describe_modules()
-    lost = []
-    for name, was in RECORDED[release]["python"].items():
-        lost += differences(was, now[name], name) if name in now else [f"{name} is gone"]
+    assert lost_since(RECORDED[release]["python"]) == []
 
-    assert lost == []
+
+def test_recorded_names_are_checked_although_they_are_internal(monkeypatch):
+    monkeypatch.delattr(Session, "track")
+    monkeypatch.delattr(errors, "DiskFailed")
+
+    assert lost_since(RECORDED["0.8.0"]["python"]) == [
+        "raftcache.client.Session.track is gone",
+        "raftcache.errors.DiskFailed is gone",
+    ]
+
+
+def test_the_next_release_records_only_public_names():
+    recording = json.loads(json.dumps(describe_public_names()))
+
+    assert lost_since(recording) == []
+    assert "raftcache.errors.DiskFailed" not in recording
+    assert list(recording["raftcache.client.Session"]["members"]) == ["ended", "id", "ttl_ms"]
+    assert recording["raftcache.client.Session"]["call"] is None
+    assert recording["raftcache.client.Fence"]["call"] == "(key, create_rev)"
+    assert "fence" in recording["raftcache.client.recipes.Held"]["members"]
+    assert "invalidate" in recording["CachedFunction"]["members"]
+
+
+def test_metrics_keep_their_names_types_and_labels():
+    now = describe_metrics()
+
+    assert now["raftcache_jobs"] == {"type": "gauge", "labels": ["node", "state"]}
+    for release, names in RECORDED.items():
+        was = names.get("metrics", {})  # Recordings up to 0.8.0 have no metrics.
+        assert {name: now.get(name) for name in was} == was, release
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 
+from bin.references.inspection import find
 from raftcache.client import Codec
 
 from .pickles import content_of, instance_of, public_objects, unpickled
@@ -15,31 +16,30 @@ from .releases import HERE, RELEASES, recorded
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_pickled_classes_functions_and_codecs_are_the_current_ones(release):
-    current = public_objects()
     for name, pickles in recorded(release, "pickles.json").items():
         loaded = unpickled(pickles["itself"])
 
         if inspect.isclass(loaded) or inspect.isfunction(loaded):
-            assert loaded is current[name]
+            assert loaded is find(name)
         elif isinstance(loaded, Codec):  # Type aliases are skipped.
-            assert loaded.decode(current[name].encode("é")) == "é"
-            assert loaded.encode("é") == current[name].encode("é")
+            assert loaded.decode(find(name).encode("é")) == "é"
+            assert loaded.encode("é") == find(name).encode("é")
 
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_pickled_instances_have_their_content_and_all_current_attributes(release):
-    current = public_objects()
     for name, pickles in recorded(release, "pickles.json").items():
         if "instance" in pickles:
             loaded = unpickled(pickles["instance"])
 
-            assert type(loaded) is current[name]
+            assert type(loaded) is find(name)
             assert content_of(loaded).items() >= pickles["content"].items(), name
-            assert content_of(loaded).keys() == content_of(instance_of(current[name])).keys(), name
+            assert content_of(loaded).keys() == content_of(instance_of(find(name))).keys(), name
 
 
 def test_every_public_class_that_holds_only_data_can_be_pickled():
-    kinds = filter(inspect.isclass, public_objects().values())
+    released = {name for release in RELEASES for name in recorded(release, "pickles.json")}
+    kinds = filter(inspect.isclass, map(find, {*public_objects(), *released}))
     for instance in filter(None, map(instance_of, kinds)):
         loaded = pickle.loads(pickle.dumps(instance))  # noqa: S301 - our own
 

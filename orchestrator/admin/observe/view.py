@@ -61,10 +61,14 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """``ready``, ``behind`` or ``removed`` if the node answers; otherwise the state of its
     process."""
     role: str | None
+    """Such as ``leader``, ``follower`` or ``learner``; None if the node does not answer."""
     term: int | None
     commit: int | None
+    """The index of the last log entry that the node knows to be committed."""
     applied: int | None
+    """The index of the last log entry that the node has applied."""
     client: str
+    """The endpoint to which clients connect."""
     pid: int | None
     resident_bytes: int | None
     supervisor: str | None
@@ -107,9 +111,11 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
 
     cluster: str
     nodes: list[NodeView]
+    """The state of each node, including nodes that are down."""
     leader: str | None
     term: int | None
     quorum: int
+    """How many voters make a majority."""
     supervisor_running: bool | None
     """None if the nodes don't run under a supervisord of this host."""
     listed_disk_faults: dict[str, dict[str, Any]] = {}

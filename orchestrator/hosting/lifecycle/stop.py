@@ -74,6 +74,7 @@ class StopResult(msgspec.Struct, frozen=True):
     """Number of nodes that needed SIGKILL."""
     leftovers: Leftovers
     seconds: float
+    """How long the stop took."""
     wiped: bool
     deleted: str = ""
     """Names the cluster and the folders that were wiped, or says that there was no cluster."""
