@@ -191,9 +191,10 @@ def _observe_ports(paths: Paths, spec: Spec, seen: Observed, state: ClusterState
         return
     for setting, address in (("gateway.http", state.gateway), ("gateway.redis", state.redis)):
         host, _, text = address.rpartition(":")
-        if host not in {"", state.host} and not is_free(
-            host, 0 if int(text) in held else int(text)
-        ):
+        if host in {"", state.host} or is_free(host, port := int(text)):
+            continue
+        is_own = port in held or (frees_own_ports and not is_used_by_others(port, paths.run))
+        if not (is_own and is_free(host, 0)):  # Port 0 tells whether this host has the address.
             seen.unusable_addresses[setting] = address
 
 
