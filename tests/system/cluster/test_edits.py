@@ -1,6 +1,7 @@
 """`up` applies the edits of cluster.yaml where that is safe, and keeps the speed of a cluster."""
 
 import json
+import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -349,3 +350,31 @@ def test_a_gateway_that_has_only_just_started_is_not_restarted(shell, monkeypatc
     code, _, err = shell("up")
 
     assert (code, "restarting the gateway" in err) == (0, False), err
+
+
+def test_an_edit_stays_accepted_if_a_node_also_fails_with_its_previous_settings(shell):
+    shell.document("up", "--nodes", "1")
+    shell.document("down")
+    edit(shell, **LIMIT)
+    lock = shell.folder / ".cluster/nodes/n1/lock"
+    lock.unlink()
+    lock.mkdir()
+    assert shell("up")[0] != 0
+    lock.rmdir()
+
+    shell.document("start")
+
+    assert stored_limits(shell) == {2}
+
+
+def test_a_recovery_leaves_an_edit_of_nodes_to_up(shell):
+    edit(shell, nodes=2)
+    shell.document("up")
+    shell.document("set", "key", "kept")
+    shell.document("down")
+    shutil.rmtree(shell.folder / ".cluster/nodes/n2")
+    edit(shell, nodes=3)
+
+    shell.document("recover", "--yes")
+
+    assert "the cluster has 2;\n  bin/cluster up" in shell.status("ok")["size_edit"]

@@ -163,3 +163,14 @@ def test_other_ports_for_an_unusual_cluster(shell, prepare):
 
     assert_in_force(shell, base_port=port)
     assert len(shell.remembered()["nodes"]) == 2
+
+
+def test_a_rolling_restart_needs_no_port_for_a_node_that_only_up_adds(shell):
+    base_port = shell.remembered()["base_port"]
+    edit(shell, base_port=base_port, nodes=2)
+
+    with socket.create_server(("127.0.0.1", base_port + 2)):
+        assert "(n2, clients) is in use" in refusal(shell)
+        code, _, err = shell("restart", "--rolling")
+
+    assert (code, "says nodes: 2" in err) == (0, True), err

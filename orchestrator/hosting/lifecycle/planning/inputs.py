@@ -27,6 +27,11 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     build: str = msgspec.field(default_factory=build_in)
     """The installed build."""
 
+    def without_added_nodes(self, state: ClusterState) -> "Request":
+        """Return this request as if ``nodes`` had not been raised, because only `up` adds nodes."""
+        nodes = state.nodes_in_file if state.missing_nodes(self.spec.nodes) else self.spec.nodes
+        return msgspec.structs.replace(self, spec=msgspec.structs.replace(self.spec, nodes=nodes))
+
 
 class Observed(msgspec.Struct, kw_only=True):
     """The cluster and its host. The defaults describe an empty folder on a host without limits."""
