@@ -46,6 +46,9 @@ class SlowlyJoining:
         self.stopped += names
         self.learners.update(dict.fromkeys(names, self._polls))
 
+    def observe(self):
+        return self.view
+
     def members(self):
         self.learners -= Counter(list(self.learners))
         return Members(members=[member(name, joins=name in self.learners) for name in self.names])
