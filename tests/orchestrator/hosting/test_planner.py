@@ -11,6 +11,7 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.hosting.lifecycle.planning.inputs import Observed, Request
 from orchestrator.hosting.lifecycle.planning.planner import make_plan
+from orchestrator.hosting.lifecycle.start import _Executor
 from orchestrator.hosting.supervision.gateway import set_addresses
 from raftcache.alarms import DISK_FULL
 from raftcache.settings import MIB
@@ -250,3 +251,13 @@ def test_a_cluster_keeps_the_size_that_a_command_has_chosen_at_other_ports(size,
     plan = plan_of(cluster(size=size, settings={"nodes": 3, "durability": durability}), PORT)
 
     assert (plan.actual_spec.nodes, plan.state.nodes[0].client) == (size, "tcp://127.0.0.1:7801")
+
+
+def test_the_result_names_a_node_that_was_paused_before_it_got_an_edit():
+    spec, before = cluster("ready ready paused")
+    _, after = healthy(settings=VALUE)
+    executor = _Executor(None, Request(spec=spec), 0, print)
+
+    [applied] = executor._applied(plan_of((spec, before), VALUE), before, after)
+
+    assert applied.processes == ["n1", "n2", "n3"]
