@@ -83,6 +83,9 @@ def test_the_page_follows_the_tour(page, own_shell, tmp_path):
             page.find("#scenario", step["say"]).or_(page.find("#scenario", "Passed.")).wait_for()
             page.verdict(verdict)
             page.see(selector, text)
+            if "isolate" in step or step.get("kill") == "followers":
+                page.see("#ring .role", "pre-vote")
+                page.see("#scenario-caption", "steps down")
             assert visible_layout(page) == layout
         output = play.communicate("\n", timeout=BOUND_S)
 

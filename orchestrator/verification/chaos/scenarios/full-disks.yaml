@@ -16,7 +16,7 @@ steps:
     say: "The leader's disk is full, so it refuses new data. Watch whether a node with space takes over."
   - at: 12s
     heal: all
-    say: "The disk has space again. Watch its alarm."
+    say: "The disk has space again, so its node stops reporting no_space."
   - at: 18s
     disk: all
     full: true

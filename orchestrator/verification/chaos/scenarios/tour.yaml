@@ -28,14 +28,14 @@ steps:
   - at: 32s
     isolate: leader
     when: ready
-    say: "The leader is cut off. Watch its log: it can't commit the writes that it still accepts."
+    say: "The leader is cut off, and soon steps down. Watch its log: it commits nothing more."
   - at: 40s
     heal: all
     say: "The links are restored. Watch the old leader's log: the new leader overwrites what differs."
   - at: 46s
     kill: followers
     when: ready
-    say: "All followers are killed. Watch whether the leader alone commits anything."
+    say: "All followers are killed. The leader can't commit alone, and soon steps down."
   - at: 54s
     start: down
     say: "The followers are started again. Watch for a leader, and then for the verdict."
