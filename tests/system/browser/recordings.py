@@ -8,6 +8,7 @@ from raftcache.monitoring.health.tracker import HealthTracker
 
 SCENES = ("healthy", "partitioned", "leaderless", "scattered", "lossy")
 SCENE_MS = 4_000
+PLAY = {"name": "tour", "phase": "playing", "number": 1, "steps": 2, "caption": "Watch the logs."}
 
 
 def names_of(size: int, pattern: str = "n{}") -> list[str]:
@@ -38,10 +39,12 @@ def _state(scene: str, name: str, names: list[str]) -> dict:
     return {**fields, **positions, "log": log, "match": {}, "caught_up": True}
 
 
-def _events(scene: str, t_ms: int, cluster: str, names: list[str]) -> Iterator[dict]:
+def _events(
+    scene: str, t_ms: int, cluster: str, names: list[str], play: dict | None
+) -> Iterator[dict]:
     running = names[:-1] if scene == "leaderless" else names
     members = [{"id": name, "process": "running" if name in running else "ended"} for name in names]
-    yield {"t_ms": t_ms, "kind": "members", "cluster": cluster, "nodes": members}
+    yield {"t_ms": t_ms, "kind": "members", "cluster": cluster, "nodes": members, "play": play}
     for name in running:
         state = _state(scene, name, names)
         yield {"t_ms": t_ms, "kind": "state", "node": name, "pid": 1, **state}
@@ -50,13 +53,15 @@ def _events(scene: str, t_ms: int, cluster: str, names: list[str]) -> Iterator[d
             yield {"t_ms": t_ms, "kind": "messages", "node": name, "sent": sent[:4], "received": []}
 
 
-def write_recording(path: Path, names: list[str]) -> Path:
+def write_recording(path: Path, names: list[str], play: dict | None = None) -> Path:
     """Write a recording in which each of the scenes lasts equally long. It names the cluster."""
     tracker = HealthTracker()
     events = [
         told
         for t_ms in range(0, len(SCENES) * SCENE_MS + 1, 1_000)
-        for event in _events(SCENES[min(t_ms // SCENE_MS, len(SCENES) - 1)], t_ms, path.stem, names)
+        for event in _events(
+            SCENES[min(t_ms // SCENE_MS, len(SCENES) - 1)], t_ms, path.stem, names, play
+        )
         for told in (event, *tracker.add(event))
     ]
     path.write_text("".join(f"{json.dumps(event)}\n" for event in events))

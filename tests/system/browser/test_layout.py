@@ -9,7 +9,7 @@ import pytest
 from tests.support.shell import Shell
 
 from .page import COVERED, SEEK, LivePage
-from .recordings import SCENE_MS, SCENES, names_of, write_recording
+from .recordings import PLAY, SCENE_MS, SCENES, names_of, write_recording
 
 pytestmark = pytest.mark.processes
 
@@ -25,6 +25,8 @@ COLLISIONS = """() => {
     const ring = box(document.querySelector("#ring"));
     const texts = [...document.querySelectorAll("#ring text")].filter((text) => text.textContent);
     const discs = [...document.querySelectorAll("#ring .disc")];
+    const dots = [...document.querySelectorAll("#ring .dot")]
+        .filter((dot) => dot.checkVisibility({ opacityProperty: true }));
     const meet = (a, b) =>
         a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
     const within = (a, b) =>
@@ -40,6 +42,8 @@ COLLISIONS = """() => {
         const report = (what) => found.push(`${text.textContent}: ${what}`);
         if (!within(box(text), own ? box(own) : ring)) report("does not fit");
         if (discs.some((disc) => disc !== own && covers(box(text), box(disc)))) report("on a node");
+        const isNote = text.matches(".note");
+        if (isNote && dots.some((dot) => covers(box(text), box(dot)))) report("on a message");
         for (const other of texts.slice(n + 1)) {
             if (meet(box(text), box(other))) report(`on ${other.textContent}`);
         }
@@ -77,9 +81,9 @@ def viewer(browser, shell: Shell) -> Iterator[LivePage]:
         yield page
 
 
-def show(page: LivePage, folder: Path, names: list[str]) -> None:
+def show(page: LivePage, folder: Path, names: list[str], play: dict | None = None) -> None:
     cluster = uuid.uuid4().hex[:6]
-    page.tab.set_input_files("#open", write_recording(folder / f"{cluster}.jsonl", names))
+    page.tab.set_input_files("#open", write_recording(folder / f"{cluster}.jsonl", names, play))
     page.see("#name", cluster)
 
 
@@ -109,6 +113,44 @@ def test_labels_never_overlap_and_no_part_moves(
             places.append(viewer.tab.evaluate(BOXES, PARTS))
 
         assert all(one == places[0] for one in places), width
+
+
+@pytest.mark.parametrize("play", [PLAY, None], ids=["in a play", "outside a play"])
+@pytest.mark.parametrize("size", [5, 7, 9])
+def test_a_laptop_and_a_phone_show_every_role(
+    viewer: LivePage, tmp_path: Path, size: int, play: dict | None
+) -> None:
+    show(viewer, tmp_path, names_of(size), play)
+    for width, height in ((1280, 720), (390, 844)):
+        viewer.tab.set_viewport_size({"width": width, "height": height})
+
+        seek(viewer, "healthy")
+
+        roles = viewer.tab.locator("#ring .role").all_text_contents()
+        assert sorted(roles) == [*["follower"] * (size - 1), "leader"], width
+        assert "term 7" in viewer.tab.locator("#ring .note").all_text_contents(), width
+        assert viewer.tab.evaluate(COLLISIONS) == [], width
+
+
+@pytest.mark.parametrize("size", [5, 9])
+def test_a_phone_shows_a_caption_with_the_parts_that_it_mentions(
+    viewer: LivePage, tmp_path: Path, size: int
+) -> None:
+    viewer.tab.set_viewport_size({"width": 390, "height": 844})
+    show(viewer, tmp_path, names_of(size), PLAY)
+    seek(viewer, "healthy")
+
+    for scroll, parts in (
+        ("document.querySelector('#traffic').scrollIntoView()", "#traffic"),
+        ("scrollTo(0, 0)", "#ring, #log"),
+    ):
+        viewer.tab.evaluate(scroll)
+
+        banner, *shown, time = viewer.tab.evaluate(BOXES, f"#scenario, {parts}, #time")
+        assert banner[1] >= 0
+        assert all(banner[3] <= top < bottom <= time[1] for _, top, _, bottom in shown), parts
+    assert viewer.text("#more-logs") == ""
+    assert viewer.tab.evaluate(COVERED) == []
 
 
 def test_parts_of_the_page_do_not_overlap_in_narrow_layouts(
@@ -174,7 +216,8 @@ def test_traffic_latency_and_the_logs_of_nine_nodes_fit_a_laptop(
     assert "leader copies" not in viewer.text("#caption")
 
 
-def test_a_phone_shows_the_lost_writes_with_the_picture(viewer: LivePage) -> None:
+def test_a_phone_shows_the_lost_writes_with_the_picture(viewer: LivePage, tmp_path: Path) -> None:
+    show(viewer, tmp_path, names_of(3))
     viewer.tab.set_viewport_size({"width": 390, "height": 844})
     viewer.tab.evaluate("scrollTo(0, 0)")
 

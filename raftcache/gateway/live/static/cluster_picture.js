@@ -6,7 +6,7 @@ import { onPress, reconcile, set, shape, write } from "./dom.js";
 import { Labels } from "./labels.js";
 import { layOut } from "./layout.js";
 import { describeMessage } from "./messages.js";
-import { drawNode, newNode, reachOf } from "./node_shape.js";
+import { drawNode, newNode, RADIUS_WITH_ROLE, reachOf } from "./node_shape.js";
 import { dotOf, signOfCondition } from "./signs.js";
 
 const MOVE_MS = 600;
@@ -83,13 +83,14 @@ export class ClusterPicture {
     reconcile(this.layers.nodes, new Map(view.nodes.map((node) => [node.id, node])), create, (group, node) => {
       drawNode(group, node, { place: this.places.get(node.id), radius: this.radius, leads: node === view.leader, isChosen: this.selection.names.has(node.id) });
     });
-    const notes = view.nodes.map((node) => ({ id: node.id, ...noteOf(node, view) })).filter((note) => note.text);
+    const notes = view.nodes.map((node) => ({ id: node.id, ...noteOf(node, view, this.radius >= RADIUS_WITH_ROLE) })).filter((note) => note.text);
     const isCommon = ({ text }) => view.nodes.length > FEW_NODES && notes.filter((note) => note.text === text).length > SAME_NOTES;
     for (const { id, text, style } of notes.filter((note) => !isCommon(note)).sort((a, b) => a.rank - b.rank)) {
       const [place, area] = [this.places.get(id), this.layout.areas[this.groupOf.get(id)]];
       const outward = Math.atan2(place.y - area.y - area.height / 2, place.x - area.x - area.width / 2);
-      const vertical = outward < -0.3 && outward > 0.3 - Math.PI ? [UP, DOWN] : [DOWN, UP];
-      const directions = view.nodes.length > 9 ? [outward, outward + Math.PI, ...vertical] : [...vertical, outward, outward + Math.PI];
+      const vertical = outward < -0.05 && outward > 0.05 - Math.PI ? [UP, DOWN] : [DOWN, UP];
+      // Messages travel inside the ring. With more than five nodes, they also pass above and below a node.
+      const directions = [...(view.nodes.length > 5 ? [outward, ...vertical] : [vertical[0], outward, vertical[1]]), outward + Math.PI];
       labels.putNear(`node ${id}`, text, `note ${style}`, place, reachOf(this.radius) + 2, directions, area);
     }
   }
@@ -138,6 +139,7 @@ export class ClusterPicture {
       set(dot, {
         class: `message ${kind}${isLost ? " lost" : ""}${message === this.selection.message ? " chosen" : ""}`,
         transform: `translate(${place.x.toFixed(1)} ${place.y.toFixed(1)})`,
+        opacity: labels.touchesNote(place, DOT_RADIUS_MAX + 2) ? 0 : null, // it passes behind a note that found no better place
         tabindex: isStill ? 0 : null,
       });
       places.set(message, place);
@@ -177,8 +179,9 @@ function isObstructed({ from, to }, view) {
   return view.links.some((link) => link.from === from && link.to === to) || !view.nodes.find((node) => node.id === to).isUp;
 }
 
-/* Returns the note beside a node. Notes with a low rank get their places first. */
-function noteOf(node, view) {
+/* Returns the note beside a node. Notes with a low rank get their places first.
+   `hasRole`: the node is large enough to show its role itself. */
+function noteOf(node, view, hasRole) {
   const votes = `${node.votes.length} of ${view.quorum} ${node.role === "pre_candidate" ? "pre-votes" : "votes"}`;
   if (node.votes.length && node.condition !== "cut off") return { rank: 0, text: votes, style: "strong" };
   const term = node.label === "cut off" && view.nodes.length <= 3 ? `, term ${node.term}` : ""; // larger groups have no room
@@ -186,6 +189,6 @@ function noteOf(node, view) {
   if (node.disk_fault && isReachable) return { rank: node.role === "leader" ? 0 : 1, text: `disk: ${node.disk_fault}`, style: "strong warn" };
   if (node.label) return { rank: node.role === "leader" ? 0 : 1, text: node.label + term, style: `strong ${signOfCondition(node.condition).tone}` };
   if (node.client_faults) return { rank: 1, text: `clients: ${node.client_faults}`, style: "strong warn" };
-  if (node === view.leader) return { rank: 0, text: view.nodes.length > FEW_NODES ? "leader" : `term ${node.term}`, style: "strong" };
+  if (node === view.leader) return { rank: 0, text: hasRole ? `term ${node.term}` : "leader", style: "strong" };
   return { rank: 2, text: node.isUp && view.nodes.length <= FEW_NODES ? `term ${node.term}` : "", style: "" };
 }

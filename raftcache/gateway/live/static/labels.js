@@ -5,6 +5,8 @@ import { widthOf } from "./canvas.js";
 const HEIGHT = 16;
 const PADDING = 3;
 
+const touches = (disc, { x, y, half }) => Math.hypot(Math.max(0, Math.abs(disc.x - x) - half), Math.max(0, Math.abs(disc.y - y) - HEIGHT / 2)) < disc.radius;
+
 export class Labels {
   /* `discs` are the centres of the nodes, which no label may cover. */
   constructor(width, height, discs, radius) {
@@ -37,9 +39,13 @@ export class Labels {
     });
   }
 
+  /* Returns whether a disc touches the note of a node. */
+  touchesNote({ x, y }, radius) {
+    return [...this.placed.values()].some((label) => label.style.startsWith("note") && touches({ x, y, radius }, label));
+  }
+
   covers({ x, y, half }) {
-    const reaches = (disc) => Math.hypot(Math.max(0, Math.abs(disc.x - x) - half), Math.max(0, Math.abs(disc.y - y) - HEIGHT / 2)) < disc.radius;
     const meets = (other) => Math.abs(other.x - x) < other.half + half && Math.abs(other.y - y) < HEIGHT;
-    return this.discs.some(reaches) || [...this.placed.values()].some(meets);
+    return this.discs.some((disc) => touches(disc, { x, y, half })) || [...this.placed.values()].some(meets);
   }
 }

@@ -36,10 +36,10 @@ function divide(groups, area, gap) {
 function arrange(count, area) {
   const largest = Math.max(RADIUS_OF_GRID, Math.min(RADIUS_MAX, Math.floor(Math.max(area.width, area.height) / 9) + 6));
   for (let radius = largest; radius >= RADIUS_OF_GRID; radius -= 1) {
-    const margin = radius + (radius > 20 ? 28 : 10); // large nodes have room for a note
+    const margin = radius + (radius > (count > 5 ? 24 : 20) ? 28 : 10); // room for a note; a ring of many nodes also has room inside
     const [rx, ry] = [area.width / 2 - radius - 12, area.height / 2 - margin];
     if (rx < 0 || ry < 0) continue;
-    const points = ring(count, Math.min(rx, ry * 1.5), Math.min(ry, rx * 2), area);
+    const points = ring(count, Math.min(rx, ry * (count > 3 ? 2 : 1.5)), Math.min(ry, rx * 2), area);
     const distances = points.flatMap((a, n) => points.slice(n + 1).map((b) => Math.hypot(a.x - b.x, a.y - b.y)));
     if (Math.min(...distances) >= radius * (radius > 24 ? 3.2 : 2.2) + 8) return { radius, points };
   }

@@ -4,7 +4,7 @@ import { fit, widthOf } from "./canvas.js";
 import { set, shape, write } from "./dom.js";
 import { ICONS, roleName, signOfCondition } from "./signs.js";
 
-const RADIUS_WITH_ROLE = 34;
+export const RADIUS_WITH_ROLE = 22; // smaller nodes only have room for their names
 
 /* Returns how far the rings around a node of this radius reach. */
 export const reachOf = (radius) => radius + (radius > 20 ? 8 : 4);
@@ -34,7 +34,7 @@ export function drawNode(group, node, { place, radius, leads, isChosen }) {
   drawTimer(timer, node, (radius + reachOf(radius)) / 2);
   const hasRole = radius >= RADIUS_WITH_ROLE && node.isUp;
   drawName(name, node.id, radius, hasRole ? -8 : 0);
-  write(set(role, { y: 12 }), hasRole ? roleName(node.role) : "");
+  drawRole(role, hasRole ? roleName(node.role) : "", radius);
   const scale = Math.max(0.55, Math.min(1, radius / 34));
   set(sign, { display: icon ? null : "none", transform: `translate(${radius * 0.74} ${-radius * 0.74}) scale(${scale}) translate(-8 -8)` });
   set(sign.lastChild, { d: ICONS[icon] ?? null });
@@ -49,6 +49,12 @@ function drawName(text, id, radius, y) {
   const size = Math.max(9, Math.min(18, radius * 0.4 + 5, (12 * room) / widthOf(id) - 0.2));
   text.style.fontSize = `${size}px`;
   write(text, fit(id, room, size));
+}
+
+/* In a small node, the role gets smaller letters and moves up, where the disc is wider. */
+function drawRole(text, role, radius) {
+  text.style.fontSize = `${Math.min(12, (12 * 1.9 * radius) / widthOf(role))}px`;
+  write(set(text, { y: Math.min(12, radius / 3) }), role);
 }
 
 /* The ring around a follower empties until it starts an election; each heartbeat fills it. */
