@@ -133,7 +133,10 @@ class Conflict(DefiniteError):
 
 
 class Fenced(DefiniteError):
-    """The lock of the fence is no longer held: its key with this ``create_rev`` is gone."""
+    """The write was rejected because the lock in its ``fence`` is no longer held.
+
+    The lock's key was deleted, or was created again with another ``create_rev``.
+    """
 
     code = "fenced"
 
@@ -160,7 +163,11 @@ class WindowFull(DefiniteError):
 
 
 class ResultsFull(DefiniteError):
-    """The session has too many elements in results that are not acknowledged."""
+    """An operation was refused because the session's unacknowledged results are too large.
+
+    The cluster keeps each result, such as popped elements, until the client acknowledges it. A
+    write to a Redis database that a large transaction has locked can also get this error.
+    """
 
     code = "results_full"
 
@@ -291,9 +298,9 @@ class WrongDirectory(StorageError):
 
 
 class StateLost(WrongDirectory):
-    """The node's term, vote and log are lost, or may be, so it must join again as a new member.
+    """The node may have lost its term, vote and log, so it must join again as a new member.
 
-    It does so itself if its settings name nodes to ask. Otherwise it does not start.
+    The node joins automatically if its settings name other nodes. Otherwise it does not start.
     """
 
 

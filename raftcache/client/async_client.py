@@ -52,7 +52,10 @@ _CLOSED = "this AsyncClient is closed; an `async with` block opens it again"
 
 
 class _Slots(dict[bool, asyncio.Semaphore]):
-    """The semaphores of cached functions, by whether they are for writes."""
+    """The two semaphores that limit the concurrent requests of cached functions.
+
+    The key is True for writes, and False for reads.
+    """
 
 
 class AsyncClient(AsyncCommands[V], ClientBase[V]):
@@ -211,12 +214,15 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
     ) -> AsyncWatch[V]:
         """Return an asynchronous iterator over the changes of a key or of keys with ``prefix``.
 
-        It has the arguments and the guarantees of :meth:`Client.watch`, but it is not a coroutine,
-        so it can't ask for the current revision before it returns. Without ``from_rev``, the watch
-        starts in the background, and the client's later reads and writes wait until it has started.
-        So the watch includes every change that this client makes after this call. The changes of
-        other clients are included once an ``async with`` block of the watch is entered, or such a
-        read or write has succeeded. The watch uses the connections of its client.
+        It has the same arguments and guarantees as :meth:`Client.watch`. The watch uses the
+        connections of its client.
+
+        This method is not a coroutine, so without ``from_rev`` the watch starts in the background:
+
+        - The watch includes every change that this client makes after this call, because the
+          client's reads and writes wait until the watch has started.
+        - To miss no change by other clients, enter the watch with ``async with``. The watch
+          includes all changes from then on. A successful read or write has the same effect.
 
         Raises:
             Compacted: (from the iterator) The cluster no longer has the history back to
@@ -258,9 +264,9 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
     async def close(self) -> None:
         """Send queued writes, end the session and close all connections. Doing so twice is safe.
 
-        Calls that are still running fail at once: with ``OutcomeUnknown`` if they are writes that
-        were already sent, otherwise with ``ValueError``. Later calls raise ``ValueError``. Watches
-        end. Before that, tasks that were cancelled get up to a second to postpone their jobs.
+        First, cancelled tasks get up to a second to postpone the jobs that they have claimed. Then
+        watches end, and running calls fail. A write that was already sent raises
+        ``OutcomeUnknown``. Any other running call, and every later call, raises ``ValueError``.
         """
         self._notice_fork()
         if self._transport.closed:
@@ -273,7 +279,10 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
                 await self._close()
 
     async def _wait_for_cancelled_workers(self) -> None:
-        """Wait for a while if a job is claimed and a task is cancelled. Tasks may pass jobs on."""
+        """Give cancelled tasks a short time to postpone their claimed jobs.
+
+        This waits for any cancelled task, because a task may have passed its job to another task.
+        """
         deadline_ms = now_ms() + CANCELLED_WORKERS_S * 1_000
         while now_ms() < deadline_ms and not all(job._ended for job in self._jobs):  # noqa: SLF001
             if not any(
@@ -402,10 +411,10 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         return loop
 
     def _cached_slots(self) -> _Slots:
-        """Return the semaphores of the running loop.
+        """Return the semaphores that limit the requests of cached functions in this event loop.
 
-        They last only while calls use them, because an exception from a signal handler can prevent
-        a release.
+        The semaphores are discarded whenever no call uses them. Otherwise a permit could be lost
+        for good, because an exception from a signal handler can prevent its release.
         """
         self._check_usable()
         self._own_loop()
@@ -444,7 +453,10 @@ class AsyncNamespace(NamespaceBase[V], AsyncClient[V]):
 
 
 async def _finish(task: asyncio.Task[None]) -> None:
-    """Wait for a task, and delay a cancellation until then. anyio cancels every ``await`` anew."""
+    """Wait until ``task`` is done. If the caller is cancelled meanwhile, raise that afterwards.
+
+    This needs a loop, because anyio repeats the cancellation at every ``await``.
+    """
     cancellation = None
     while not task.done():
         try:

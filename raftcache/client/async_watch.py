@@ -63,7 +63,8 @@ class AsyncWatch(WatchBase[V]):
     async def next(self, timeout: Seconds | None = None) -> Event[V] | None:
         """Return the next change, or None if the watch was closed or ``timeout`` seconds passed.
 
-        0, negative numbers and False do not wait, and None and True wait forever.
+        If ``timeout`` is None or True, the call waits forever. If it is 0, negative or False, the
+        call does not wait.
 
         Raises:
             Compacted: The cluster no longer has the next changes, so some were missed. Read the
@@ -104,7 +105,7 @@ class AsyncWatch(WatchBase[V]):
         self.close()
 
     def _start_soon(self, unstarted: set[Self]) -> None:
-        """Start in the background, and be one of the client's ``unstarted`` watches until then."""
+        """Start the watch in the background. It stays in ``unstarted`` until it has started."""
         self._unstarted = unstarted
         unstarted.add(self)
         with suppress_unless_interrupted(RuntimeError):  # no event loop of the client is running
@@ -165,12 +166,12 @@ class AsyncWatch(WatchBase[V]):
 
 
 def _in_background(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-    """Create a task for which nobody may wait. Its exception is not logged."""
+    """Create a task that need not be awaited: asyncio does not log its exception."""
     task = asyncio.create_task(work)
     task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
     return task
 
 
 def _running(task: asyncio.Task[None] | None) -> asyncio.Task[None] | None:
-    """Return a task, unless it or its event loop has ended."""
+    """Return ``task`` if it can still run, or None if it is done or its event loop is closed."""
     return None if task is None or task.done() or task.get_loop().is_closed() else task

@@ -1,4 +1,4 @@
-"""The blocking client. Calls of several threads run at the same time (``driver_pool``)."""
+"""The blocking client. Several threads can call it at the same time (see ``driver_pool``)."""
 
 import weakref
 from collections.abc import Awaitable, Coroutine, Iterator
@@ -342,7 +342,7 @@ class Namespace(NamespaceBase[V], Client[V]):
 
 
 def _drop(drivers: DriverPool, keepalive: BackgroundTransport, waits: ChangeWaits) -> None:
-    """Stop the threads of a client that was garbage-collected without being closed."""
+    """Stop the threads of a garbage-collected client, and warn that it was never closed."""
     if not keepalive.is_inherited:
         keepalive.close(wait=False)
         waits.close(wait=False)

@@ -65,10 +65,11 @@ class AsyncCodecOptions(CodecOptions[C], Generic[C], total=False):
 
 
 class _Lifetime(msgspec.Struct, gc=False):
-    """Hides ``token`` from the garbage collector, so that it is freed only with its client.
+    """Holds ``token``, an object whose finalizers run only when the client is really freed.
 
-    A finalizer of a client in a reference cycle would run earlier, before the destructors that may
-    still use or close that client.
+    Finalizers are attached to the token, which this class hides from the garbage collector. A
+    finalizer on the client itself would run too early if the client is in a reference cycle: before
+    the destructors of other objects, which may still use or close the client.
     """
 
     token: set[None] = set()
@@ -150,8 +151,9 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     def add_listener(self, listener: Listener) -> None:
         """Call ``listener`` with the new :class:`State` when the state of the session changes.
 
-        The listener also receives ``SUSPENDED`` when a watch has reached no node for the timeout of
-        the client, and ``CONNECTED`` when the cluster answers again. The watch continues.
+        Watches report outages to the listener, too. If a watch reaches no node within the client's
+        timeout, the listener receives ``SUSPENDED``. The watch keeps trying, and the listener
+        receives ``CONNECTED`` when the cluster answers again.
 
         A blocking client calls the listener in a separate thread, and calls it again if it raises a
         ``RequestError``. An asyncio client calls the listener once, in its event loop, and does not
@@ -190,7 +192,10 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         return None if session is None else session.state(now_ms())
 
     def write_stats(self) -> dict[str, int]:
-        """Return how many writes with ``wait=False`` were ``written``, and have ``failed``."""
+        """Return how many writes with ``wait=False`` have succeeded, and how many have failed.
+
+        An example is ``{"written": 120, "failed": 0}``. Writes that are still queued do not count.
+        """
         self._root._notice_fork()
         if (queue := self._root._write_queue) is None:
             return {"written": 0, "failed": 0}
@@ -199,7 +204,10 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
     def _enqueue(
         self: Any, ops: Sequence[maps.Operation], repair: Sequence[maps.Operation] = ()
     ) -> Steps[None]:
-        """Queue a write with whole keys at once; return the steps that then wait for room."""
+        """Add a write to the write queue, and return steps that wait while the queue is too full.
+
+        The write is queued even if the steps never run. Its keys must include the namespace prefix.
+        """
         self._check_usable()
         self._notice_fork()
         with process_lock():
@@ -224,15 +232,19 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
             yield from self._write_queue.flush(deadline_ms)
 
     def _finish_writes(self, *, in_outage: bool) -> Steps[None]:
-        """Wait for the queued writes without a deadline, and if so, also ``in_outage``."""
+        """Wait for the queued writes, without a deadline.
+
+        An outage ends the wait. With ``in_outage``, the wait continues for a limited time instead.
+        """
         self._notice_fork()
         if (queue := self._write_queue) is not None:
             yield from queue.finish() if in_outage else queue.flush_unless_outage()
 
     def _delete_later(self, session: Session, spec: specs.RequestSpec[specs.Results]) -> None:
-        """Delete keys in the background, for recipes that could not delete them.
+        """Delete keys in the background, after a recipe has failed to delete them.
 
-        If ``session`` has ended, their write may have been retried in the current session.
+        This also happens if ``session`` has ended, because the write that created the keys may have
+        been retried in the current session.
         """
         if not session.is_inherited and (current := self._session) is not None:
             self._start_cleanup(Cleanup(current, spec, current.numbers.last))
@@ -247,7 +259,10 @@ class ClientBase(NotCopyable, RenewedAfterFork, Generic[V]):
         raise NotImplementedError
 
     def _cached_slots(self) -> Any:
-        """Return the semaphores for the requests of cached functions. Threads need none."""
+        """Return the semaphores that limit the requests of cached functions.
+
+        Only the asyncio client has such semaphores. The blocking client returns None.
+        """
         return None
 
     def _seconds(self, timeout: Seconds | None) -> float:

@@ -1,7 +1,8 @@
 """The commands of both clients; :mod:`.blocking_client` and :mod:`.async_client` send them.
 
-:class:`AsyncCommands` derives its methods from :class:`Commands`. So each method returns the
-result of ``_perform`` or ``_run`` as it is.
+Each command is written once, in :class:`Commands`, and :class:`AsyncCommands` wraps it as a
+coroutine. A command must therefore return the result of ``_perform`` or ``_run`` unchanged: in the
+asyncio client, that result is an awaitable.
 """
 
 # ruff: noqa: ASYNC109 - the nodes get the timeout, too
@@ -98,10 +99,10 @@ class _Iteration(Generic[Items, StrItems, Keys, StrKeys]):
     ) -> Any:
         """Yield the keys with ``prefix`` and their values, sorted by key, from one snapshot.
 
-        The iteration raises :class:`Compacted` if concurrent writes exceed what the history holds.
-        With ``snapshot=False`` each page shows the current data instead, so the iteration always
-        finishes. A key that exists all the time is then yielded once, and any other key is yielded
-        at most once.
+        The cluster keeps a limited history. If so much is written during the iteration that the
+        snapshot is no longer in that history, the iteration raises :class:`Compacted`. To avoid
+        this, pass ``snapshot=False``: each page then shows the current data. No key is yielded
+        twice, but a key that is created or deleted during the iteration may be missed.
 
         With ``reverse``, the last key comes first. With ``as_str``, keys are str instead of bytes.
         An item can be unpacked: ``for key, value in cache.items()``.
@@ -153,7 +154,7 @@ def _entries(page: Page[Any], *, as_str: bool, keys_only: bool) -> Iterable[Any]
 
 
 class WriteCommands(Generic[V]):
-    """The commands that change given keys. A near cache has them too."""
+    """The commands that write or delete keys. Both clients and near caches offer them."""
 
     _requests: RequestBuilder[V]
     _seconds: Callable[..., float]
@@ -235,12 +236,16 @@ class WriteCommands(Generic[V]):
         fence: Fence | None = None,
         timeout: Seconds | None = None,
     ) -> int | None:
-        """Compare and set: write a key if it is unchanged. Return its new revision, otherwise None.
+        """Compare and set: write a key only if it has the expected revision or value.
 
-        Pass the expected revision as ``if_mod_rev``, the expected value as ``if_value``, or both.
-        ``if_value`` accepts any result of :meth:`get`: alone, None means that the key does not
-        exist or that its value is null. Together with ``if_mod_rev``, None means that the value is
-        not compared.
+        Return the new revision, or None if the key does not match. Pass the expected revision as
+        ``if_mod_rev``, the expected value as ``if_value``, or both.
+
+            old = cache.get("owner")
+            cache.cas("owner", "alice", if_value=old)
+
+        ``if_value=None`` matches if the key does not exist or its value is null, so any result of
+        :meth:`get` can be passed. If ``if_mod_rev`` is given too, ``if_value=None`` is ignored.
         """
         if if_mod_rev is None and if_value is msgspec.UNSET:
             raise ValueError("cas needs if_mod_rev (0: the key must not exist) or if_value")
@@ -347,9 +352,10 @@ class WriteCommands(Generic[V]):
         fence: Fence | None = None,
         timeout: Seconds | None = None,
     ) -> bool:
-        """Give ``target`` the value and the TTL of ``source``; with ``move``, delete ``source``.
+        """Copy the value and the TTL of ``source`` to ``target``; return whether they were copied.
 
-        Return False if ``source`` does not exist, or if ``target`` does and ``replace`` is false.
+        With ``move``, ``source`` is deleted too. Nothing changes if ``source`` does not exist. An
+        existing ``target`` is overwritten only if ``replace`` is true.
         """
         operation = Copy(source, target, move, replace, fence)
         return self._write(operation, wire_format.result_reader("copy"), timeout)
@@ -448,9 +454,9 @@ class WriteCommands(Generic[V]):
     ) -> None:
         """Write any number of keys, from a dict or from pairs of key and value.
 
-        Up to 1,000 keys with up to 1 MiB are written atomically, if ``limits.request`` allows that.
-        More keys are written in order, in several such transactions, and ``timeout`` applies to
-        each.
+        The call is atomic for up to 1,000 keys with a total size of up to 1 MiB, provided that the
+        request fits in the cluster's ``limits.request``. A larger call is split into several
+        transactions, which are sent in order. ``timeout`` applies to each transaction.
 
         Raises:
             DefiniteError: No key was written.
@@ -622,7 +628,8 @@ class Commands(
     def clear(self, *, timeout: Seconds | None = None) -> int:
         """Delete all keys of this namespace, or of the cluster, and return their number.
 
-        Bound and pinned keys stay, so locks and work queues are not affected. All other keys are
+        Two kinds of keys stay: keys that are bound to a session, and pinned keys, which end in
+        ``~pinned`` and have no TTL. So locks and work queues are not affected. All other keys are
         deleted at one revision.
 
         Raises:
@@ -647,7 +654,10 @@ class Commands(
     def status(
         self, endpoint: str | None = None, *, timeout: Seconds | None = None
     ) -> Mapping[str, Any]:
-        """Return the status and the cluster view of the node at ``endpoint``, or of any node."""
+        """Return the status of one node, including what it knows about the cluster.
+
+        ``endpoint`` selects the node. By default, any node answers.
+        """
         return self._perform(specs.ask("status", endpoint), timeout)
 
     def hash(

@@ -118,10 +118,11 @@ def _with_port(address: str) -> str:
 
 
 def local_arguments(folder: str | Path | None, options: dict[str, Any]) -> dict[str, Any]:
-    """Return the arguments of a client of the local cluster.
+    """Return ``options`` with the endpoints and the credential of the local cluster.
 
-    RAFTCACHE_KEY belongs to the endpoints in RAFTCACHE_ENDPOINTS. The cluster of a folder has its
-    own credential, or needs none.
+    If the endpoints come from RAFTCACHE_ENDPOINTS, no credential is added, so the client uses
+    RAFTCACHE_KEY. If they come from a cluster's folder, RAFTCACHE_KEY is ignored: the client uses
+    the credential in that folder, if the cluster requires one.
     """
     if folder is None and read_variable(ENDPOINTS_VARIABLE).strip():
         return {"endpoints": local_endpoints(), **options}

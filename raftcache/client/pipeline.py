@@ -77,7 +77,7 @@ class Deferred(Generic[T]):
 
 
 class _Added(Deferred[bool]):
-    """The result of a write on condition that the key does not exist."""
+    """The result of ``add``: True if the key was written, False if it already existed."""
 
     def _settle(self, outcome: Outcome) -> None:
         if isinstance(outcome, Conflict):
@@ -204,9 +204,11 @@ class _Collected(Generic[V]):
         fence: Fence | None = None,
     ) -> Deferred[bool]: ...
     def add(self, operation: Any, value: object = _NO_VALUE, **options: Any) -> Deferred[Any]:
-        """Write a key unless it exists, as ``add(key, value)``. The result is True if written.
+        """Write a key unless it exists, or add an operation object to the pipeline.
 
-        With one argument, add any operation. The result is the same as in :meth:`Client.batch`.
+        - ``add(key, value)`` writes a missing key. The result says whether the key was written.
+        - ``add(operation)`` takes any operation, such as ``Incr("hits")``. The result is the same
+          as in :meth:`Client.batch`.
         """
         if value is _NO_VALUE and not options:
             return self._add(operation)
@@ -226,11 +228,11 @@ class _Collected(Generic[V]):
 
     @contextmanager
     def _next_batch(self) -> Iterator[tuple[list[Operation], list[Outcome]]]:
-        """Remove the next batch from the front; the caller sends it and adds the outcomes.
+        """Take the next batch of commands. The caller sends it, and fills the list of outcomes.
 
-        Commands that are still to be sent return to the front: all, if the nodes refuse a request
-        of this size; the last reads, if their results did not fit in the reply. If the batch fails
-        as a whole for another reason, the commands after it are not sent.
+        Commands are put back for another attempt in two cases. If the request was too large, the
+        whole batch is put back. If the reply had no room for the last reads, these reads are put
+        back. After any other failure of the whole batch, the remaining commands are not sent.
         """
         count = 0
         size = 0
@@ -264,10 +266,10 @@ class _Collected(Generic[V]):
 
 
 def _count_done(operations: Sequence[Operation], outcomes: Sequence[Outcome]) -> int:
-    """Return how many commands of a batch are done.
+    """Return how many commands at the start of a batch need not be sent again.
 
-    The others are reads whose values did not fit in the reply, and the reads after them. Reads
-    before a write are not repeated, because they would see it.
+    If a value did not fit in the reply, its read and all later reads are sent again. A read that is
+    followed by a write is never sent again, because it would then see that write.
     """
     has_values = False
     first = len(operations)

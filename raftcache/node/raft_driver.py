@@ -1,11 +1,12 @@
-"""Carries out Raft's ``Ready`` in this order: persist, send, apply, reply.
+"""Does the work that Raft requests in a ``Ready``, in this order: persist, send, apply, reply.
 
-Messages are sent before long entries are applied, and a turn applies entries for a limited time
-only (``turn_budget``). The time between two heartbeats, or between an entry and its
-acknowledgement, therefore does not depend on how much there is to apply.
+A backlog of entries to apply must not delay heartbeats or acknowledgements. So messages are sent
+before large entries are applied, and each turn applies entries only for a limited time
+(``turn_budget``).
 
-A vote, an acknowledgement and the leader's own part in a majority count only when the disk has them
-(Figure 2; thesis §3.8, §10.2.1). Only this file enforces that.
+A vote or an acknowledgement is sent only after the state behind it is on disk. Likewise, the leader
+counts itself towards a majority only for entries on its own disk (Figure 2; thesis §3.8, §10.2.1).
+Only this file enforces these rules.
 """
 
 from collections import deque
@@ -30,7 +31,7 @@ LONG_BYTES = 16 * 1024
 
 
 class RaftDriver:
-    """Carries out what Raft's core returns."""
+    """Connects the Raft core, which does no I/O, to the log storage, the peers and the store."""
 
     def __init__(
         self, node: NodeContext, router: RequestRouter, snapshots: SnapshotCoordinator
@@ -65,10 +66,10 @@ class RaftDriver:
 
     @property
     def wants_disk(self) -> bool:
-        """Whether something can proceed as soon as the disk has finished.
+        """Whether the log writer should wake the loop when its pending write is durable.
 
-        The leader's own write does not matter while too few followers have theirs: their
-        acknowledgements will wake the loop.
+        A leader needs no wake-up while too few followers have stored the entry: it could not commit
+        yet, and their acknowledgements will wake the loop anyway.
         """
         behind_disk = self._unpersisted
         state = self._raft.state
@@ -79,7 +80,10 @@ class RaftDriver:
         return any(messages for _, _, messages in behind_disk) or waits_for_own_disk(state)
 
     def run(self, now_us: int) -> None:
-        """Carry out a ``Ready`` up to the messages; :meth:`apply` does the rest."""
+        """Take Raft's next ``Ready``: queue its entries for the disk and its messages for peers.
+
+        :meth:`apply` then handles its committed entries and its reads.
+        """
         state = self._raft.state
         deferred_ticks = state.deferred_ticks
         ready = self._raft.ready(now_us)
@@ -121,7 +125,10 @@ class RaftDriver:
 
     @property
     def must_send_first(self) -> bool:
-        """Whether there is much to apply while something else must not wait for it."""
+        """Whether to send messages and start the disk write before applying committed entries.
+
+        This is the case if the entries are so large that applying them would delay that output.
+        """
         ready = self._ready
         if ready is None or not ready.committed:
             return False
@@ -179,7 +186,10 @@ class RaftDriver:
             self._scheduler.wake_at_tick(*LOG_TIMERS)
 
     def on_persisted(self) -> bool:
-        """Send what waited for the disk, in its order; return whether anything did."""
+        """Tell Raft which writes are now durable, and queue the messages that waited for them.
+
+        The messages keep their order. Return whether any write or message was released.
+        """
         persisted = self._storage.persisted
         if self._node.has_lost_files:
             return False

@@ -83,7 +83,10 @@ a heartbeat."""
 
 
 class ServerSetup(NamedTuple):
-    """What a process adds to its server. The defaults are those of a simulation."""
+    """The optional parts of a server, such as real clocks, which a node process supplies.
+
+    The defaults suit a simulation.
+    """
 
     clock: Callable[[], float] | None = None
     """Returns monotonic seconds, for metrics and the budget of a turn."""
@@ -280,9 +283,9 @@ class Server(NodeContext):
         return alarms
 
     def on_ticks_passed(self) -> None:
-        """Add the timers whose thresholds are reached, and count the ticks.
+        """Advance Raft's timers by the ticks that have passed, and schedule due checks of the log.
 
-        This needs no wake-up of its own, because a node has a turn for each heartbeat.
+        The loop need not wake up for this, because each heartbeat causes a turn anyway.
         """
         if self.disk.has_long_write or self._thresholds.take_due():
             self.scheduler.ready.update((Task.TICK, *LOG_TIMERS))
@@ -361,7 +364,7 @@ class Server(NodeContext):
             self.replies.metrics.on_response(message)
 
     def on_persisted(self) -> None:
-        """Continue with what waited for the disk: the ``persisted`` ticket has risen."""
+        """Handle a finished write to disk: resume the work that waited for it to be durable."""
         state = self.raft.state
         was_following = (
             state.role is Role.FOLLOWER and state.persisted_hard_state == state.hard_state
@@ -391,10 +394,10 @@ class Server(NodeContext):
             self.scheduler.wake_at(Task.ELECTION, self._campaign_ms)
 
     def propose_and_replicate(self) -> Effects | None:
-        """Run the tasks that hand Raft's output to the disk and to the outbox.
+        """Run the first tasks of a turn: propose writes, and queue Raft's messages and log writes.
 
-        Return the frames that must be sent before entries are applied. If this is None,
-        :meth:`apply_and_reply` returns them.
+        This usually returns None, and :meth:`apply_and_reply` returns all output. If applying will
+        take long, this returns the frames for the peers, so that the caller can send them first.
         """
         self.scheduler.run(BEFORE_SENDING)
         if not self._driver.must_send_first:
@@ -421,7 +424,7 @@ class Server(NodeContext):
             self.invalidate_header()
 
     def _maintain(self) -> None:
-        """Follow changed settings, and propose what the cluster needs without a request."""
+        """Do periodic work: reload settings, propose maintenance entries, and check alarms."""
         if self._settings_file is not None:
             self.limits = self._settings_file.renew(self.limits, self.now_ms)
         self._check_restore()
@@ -481,11 +484,10 @@ class Server(NodeContext):
         return self.store.key_count
 
     def on_long_turn(self, turn_ms: float, cpu_ms: float) -> None:
-        """Record a turn that was slow, or the longest so far.
+        """Record a turn that was slow or the longest so far. No messages are read during a turn.
 
-        The node reads no messages during a turn.
-
-        The loop worked for ``cpu_ms`` of it. For the rest it had no CPU or no interpreter lock.
+        ``turn_ms`` is the elapsed time, and ``cpu_ms`` the processor time of the loop. For the rest
+        of the turn, the loop was waiting for a processor or for the GIL.
         """
         self.longest_turn_ms = max(self.longest_turn_ms, turn_ms)
         if turn_ms >= SLOW_TURN_MS:

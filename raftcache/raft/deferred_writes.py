@@ -1,10 +1,12 @@
-"""Lets the followers outside the fast quorum write their log once per heartbeat.
+"""Saves disk writes: followers that are not needed for a commit write once per heartbeat.
 
-They get committed entries at each tick (``fast_quorum``), and apply them at once for their watches
-and reads. A majority has these entries on disk, so nobody waits for another copy. The leader marks
-such messages with ``may_defer``. The follower then keeps the entries and its response until it has
-anything else to send or to write, usually for the next heartbeat. To all other servers this looks
-like a slow disk: the response still follows the write (Figure 2, thesis §3.8).
+The leader commits entries with its fastest followers (``fast_quorum``). The other followers get the
+committed entries at each tick, and apply them at once for their watches and reads. A majority
+already has these entries on disk, so the leader marks the message with ``may_defer``.
+
+The follower then delays both the write and its response until it has something else to send or to
+write, usually at the next heartbeat. This is safe, because the response still follows the write
+(Figure 2, thesis §3.8). To the other servers, it looks like a slow disk.
 """
 
 from collections.abc import Sequence
@@ -20,9 +22,10 @@ DEFERRED_BYTES_MAX = 64 * 1024
 def is_allowed(
     state: RaftState, peer: ServerId, progress: Progress, entries: Sequence[Entry]
 ) -> bool:
-    """Return whether the leader can do without a prompt response to the entries that it sends.
+    """Return whether ``peer`` may delay writing and acknowledging these entries.
 
-    It needs one from a follower that is catching up, or whose window would soon be full.
+    Only voters outside the fast quorum may do so. They must still respond promptly while they are
+    catching up, or if their window of unacknowledged entries would soon be full.
     """
     quorum = state.fast_quorum
     if quorum.peers is None or peer in quorum.peers or not state.configuration.is_voter(peer):
@@ -37,7 +40,7 @@ def is_allowed(
 
 
 def defer(state: RaftState) -> None:
-    """Keep the response that was just made. It also answers the entries deferred before."""
+    """Hold back the newest response. It replaces and covers any response deferred earlier."""
     state.deferred_response = state.after_persist.pop()
 
 

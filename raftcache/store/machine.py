@@ -128,7 +128,7 @@ class StateMachine:
 
     @property
     def snapshot_bytes(self) -> int:
-        """About how large a snapshot file of the present state is; rather more."""
+        """The estimated size of a snapshot file of the current state. It tends to be too high."""
         return snapshot_bytes_of(self.keyspace)
 
     @property
@@ -138,9 +138,10 @@ class StateMachine:
 
     @property
     def next_deadline_ms(self) -> int:
-        """No key, session or transaction expires before this time, which may be ``NEVER``.
+        """The earliest time at which a key, session or transaction may expire, or ``NEVER``.
 
-        If it is not after the time of :meth:`prepare_expiry`, one of them expires exactly then.
+        In general this is a lower bound. It is exact if :meth:`prepare_expiry` was called with this
+        time or a later time.
         """
         keyspace = self.keyspace
         first_ms = min(keyspace.deadlines.next_ms, keyspace.sessions.find_due_ms())
@@ -155,7 +156,11 @@ class StateMachine:
 
     @property
     def has_overdue_keys(self) -> bool:
-        """Whether keys wait for an empty entry: flushed ones, or more than an entry expires."""
+        """Whether expired or flushed keys still wait to be removed.
+
+        Each entry removes a limited number of keys, so the leader proposes empty entries for the
+        rest.
+        """
         keyspace = self.keyspace
         return keyspace.deadlines.next_ms <= keyspace.time_ms or keyspace.flushed.count > 0
 
@@ -171,7 +176,10 @@ class StateMachine:
 
     @property
     def stats(self) -> AccessStats:
-        """The counters of this server, which outlive a state machine that a snapshot replaces."""
+        """This server's counters of reads, expirations and evictions.
+
+        The counters are kept when a snapshot replaces the state machine.
+        """
         return self._context.stats
 
     @stats.setter
@@ -198,10 +206,12 @@ class StateMachine:
         ]
 
     def prepare_expiry(self, now_ms: int) -> bool:
-        """Do work that would delay the entries that expire keys. The state does not change.
+        """Prepare the index of deadlines in advance, so that later entries expire keys quickly.
+
+        The replicated state does not change.
 
         Returns:
-            Whether more of that work may be left.
+            Whether more preparation may be left for another call.
         """
         self._context.pinned_snapshots.expire(now_ms)
         return self.keyspace.deadlines.prepare(now_ms)
@@ -237,11 +247,12 @@ class StateMachine:
     def apply(self, index: int, data: bytes) -> list[Result]:
         """Apply the commands of the entry at ``index`` and return a result for each.
 
-        Assumes that the entry is committed, and the next one after ``last_applied``.
+        The entry must be committed, and must directly follow ``last_applied``.
 
         Raises:
-            UnknownCommands: the entry is not of this program's format, or raises it to another.
-            StateDiverged: the state is not what it should be.
+            UnknownCommands: this program can't decode the entry, or the entry switches to a command
+                version that this program does not support.
+            StateDiverged: this server's state differs from that of the majority.
         """
         assert index == self.last_applied + 1, "entries are applied in order and once"
         stamp_ms, commands = decode_entry(data)

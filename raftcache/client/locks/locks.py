@@ -32,7 +32,10 @@ OnRisk: TypeAlias = Callable[[Held], None] | None
 
 
 class LeaseHolderBase(NotCopyable, Generic[C]):
-    """Holds leases of a queue through one client."""
+    """The base class of locks, semaphores and elections.
+
+    Contenders wait in a :class:`Queue` in the cluster, and the first contenders hold a lease.
+    """
 
     def __init__(
         self, client: C, queue_in: Callable[..., Queue], timeout: Seconds | None, on_risk: OnRisk
@@ -63,7 +66,11 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
     def _acquire(
         self, begun: list[Held], timeout: Seconds | None, owner: object
     ) -> Steps[Held | None]:
-        """Wait for a lease; leave the queue after the timeout. ``begun`` as in :class:`Queue`."""
+        """Wait for a lease and return it. After the timeout, leave the queue and return None.
+
+        Each lease whose key may exist is appended to ``begun``, so that the caller can clean up
+        after an exception.
+        """
         seconds = self._timeout if timeout is None else parse_acquire_timeout(timeout)
         if seconds == math.inf:
             self._check_not_held(owner)
@@ -84,7 +91,10 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
     def _enter(
         self, begun: list[Held], owner: object, block: Block, clear: Callable[[Held], None]
     ) -> Steps[Held]:
-        """Wait for the lease of a ``with`` block; ``clear`` releases it if ``__exit__`` fails."""
+        """Acquire the lease for a ``with`` block, or raise ``Timeout``.
+
+        ``clear`` is called when the block has ended, to release the lease if ``__exit__`` has not.
+        """
         self._check_not_held(owner)
         held = yield from self._acquire(begun, None, owner)
         if held is None:
@@ -137,12 +147,14 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
 
     @contextmanager
     def _leave_block(self, owner: object, kind: type[BaseException] | None) -> Iterator[Held]:
-        """Return the lease that ``owner`` has to release, and handle a failure or an earlier loss.
+        """End a ``with`` block: yield its lease, which the caller then releases.
+
+        Neither of the errors below is raised if the block has raised an exception, or if its last
+        check of the lease has already shown that the lease is at risk or lost.
 
         Raises:
-            LeaseLost: The lease was lost during the block, and the block did not notice.
-            RequestError: The lease could not be released now, and the block neither noticed a risk
-                nor raised an exception.
+            LeaseLost: The lease was lost during the block.
+            RequestError: The lease could not be released now.
         """
         # Another task may leave the block than entered it, as in test fixtures.
         mine = [held for held in self._entered.copy() if held.recipe is self]
@@ -166,7 +178,10 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
             self._release_later(held)
 
     def _release_later(self, held: Held) -> None:
-        """Release a lease in the background. A ``with`` block that has it still ends in order."""
+        """Release a lease in the background.
+
+        If a ``with`` block is still open for this lease, the block can exit normally.
+        """
         held.given_back = True
         self._forget(held)
         if not held.is_over:
@@ -203,7 +218,7 @@ class LeaseHolderBase(NotCopyable, Generic[C]):
 
 
 class LockBase(LeaseHolderBase[C]):
-    """A queue with one permit."""
+    """The base class of both locks: one contender at a time holds the lease."""
 
     def __init__(
         self,
@@ -220,7 +235,7 @@ class LockBase(LeaseHolderBase[C]):
 
 
 class SemaphoreBase(LeaseHolderBase[C]):
-    """A queue with several permits."""
+    """The base class of both semaphores: up to ``places`` contenders hold a lease at a time."""
 
     def __init__(
         self,
@@ -237,7 +252,7 @@ class SemaphoreBase(LeaseHolderBase[C]):
 
 
 class ElectionBase(LeaseHolderBase[C]):
-    """A queue with one permit, whose holder has a label."""
+    """The base class of both elections: a lock whose holder publishes its ``candidate``."""
 
     def __init__(
         self,
@@ -253,14 +268,16 @@ class ElectionBase(LeaseHolderBase[C]):
 
 
 class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
-    """Holds leases of a queue, in a ``with`` block or by ``acquire`` and ``release``."""
+    """The methods that the blocking lock, semaphore and election have in common."""
 
     def acquire(self, timeout: Seconds | None = None) -> Held | None:
         """Acquire the lock, permit or leadership; return its lease, or None after ``timeout``.
 
         ``timeout`` is in seconds, and defaults to the timeout of this object. If neither is set,
-        the call waits forever. As for ``threading.Lock``, True and -1 wait forever, and False tries
-        once. 0 and any other negative number also try once.
+        the call waits forever. Some values have a special meaning:
+
+        - True or -1: wait forever, like ``threading.Lock``.
+        - False, 0 or any other negative number: try once.
 
         Raises:
             Unsupported: The client has no session.
@@ -323,12 +340,14 @@ class _LeaseHolder(LeaseHolderBase[Commands[Any]]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Release the lease, if necessary in the background.
+        """Release the lease. If that fails, the client keeps trying in the background.
+
+        Neither of the errors below is raised if the block has raised an exception, or if its last
+        check of the lease has already shown that the lease is at risk or lost.
 
         Raises:
-            LeaseLost: The lease was lost during the block, and the block did not notice.
-            RequestError: The lease could not be released now, and the block neither noticed a risk
-                nor raised an exception.
+            LeaseLost: The lease was lost during the block.
+            RequestError: The lease could not be released now.
         """
         with self._leave_block(threading.get_ident(), kind) as held:
             self.release(held)
@@ -388,14 +407,16 @@ class Election(ElectionBase[Commands[Any]], _LeaseHolder):
 
 
 class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
-    """Holds leases of a queue, in an ``async with`` block or by ``acquire`` and ``release``."""
+    """The methods that the asyncio lock, semaphore and election have in common."""
 
     async def acquire(self, timeout: Seconds | None = None) -> Held | None:
         """Acquire the lock, permit or leadership; return its lease, or None after ``timeout``.
 
         ``timeout`` is in seconds, and defaults to the timeout of this object. If neither is set,
-        the call waits forever. As for ``threading.Lock``, True and -1 wait forever, and False tries
-        once. 0 and any other negative number also try once.
+        the call waits forever. Some values have a special meaning:
+
+        - True or -1: wait forever, like ``threading.Lock``.
+        - False, 0 or any other negative number: try once.
 
         Raises:
             Unsupported: The client has no session.
@@ -458,12 +479,14 @@ class _AsyncLeaseHolder(LeaseHolderBase[AsyncCommands[Any]]):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """Release the lease, if necessary in the background.
+        """Release the lease. If that fails, the client keeps trying in the background.
+
+        Neither of the errors below is raised if the block has raised an exception, or if its last
+        check of the lease has already shown that the lease is at risk or lost.
 
         Raises:
-            LeaseLost: The lease was lost during the block, and the block did not notice.
-            RequestError: The lease could not be released now, and the block neither noticed a risk
-                nor raised an exception.
+            LeaseLost: The lease was lost during the block.
+            RequestError: The lease could not be released now.
         """
         with self._leave_block(_current_task(), kind) as held:
             await self.release(held)

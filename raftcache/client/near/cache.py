@@ -105,7 +105,10 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
         return self._root is client and prefix.startswith(self._memory.prefix)
 
     def _key_of(self, method: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes | None:
-        """Find the whole key in the arguments of a write. None: it has several."""
+        """Return the key that a call of ``method`` writes, including the namespace prefix.
+
+        Return None if the method can write several keys.
+        """
         key = args[0] if args else kwargs.get("key")
         if key is None or method.__code__.co_varnames[1] != "key":
             return None
@@ -141,7 +144,10 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
         self._keep_current(memory)
 
     def _keep_current(self, memory: Memory) -> None:
-        """Start or resume the background work. It ends with the client, which may open again."""
+        """Start or resume the background threads that keep ``memory`` up to date.
+
+        Closing the client stops these threads, so a client that was reopened gets new threads.
+        """
         client = self._root
         with process_lock():
             previous = self._background
@@ -162,7 +168,10 @@ class NearCacheBase(Closeable, RenewedAfterFork, Generic[C, V]):
 
     @contextmanager
     def _writing(self, key: bytes | None) -> Iterator[None]:
-        """Let the next read of a key, or of any key, see a write, whatever its outcome is."""
+        """Wrap a write, and invalidate the cached ``key`` afterwards, even if the write fails.
+
+        If ``key`` is None, the next read of any key goes to the cluster.
+        """
         memory = self._check(key)
         try:
             yield
@@ -271,7 +280,10 @@ class AsyncNearCache(NearCacheBase["AsyncClient[V]", V], AsyncWriteCommands[V]):
 
 
 def _forward(method: Callable[..., Any]) -> None:
-    """Let both near caches pass a write on to their client, in place of the inherited method."""
+    """Override a write method in both near cache classes.
+
+    The new method calls the client's method of the same name, and invalidates what it has written.
+    """
     name = method.__name__
 
     @wraps(method)

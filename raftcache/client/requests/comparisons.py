@@ -42,9 +42,10 @@ def write(
 ) -> Steps[T]:
     """Write or delete a key if its value is ``if_value``.
 
-    If the stored bytes differ but the value is equal, this tries again on condition of the revision
-    with those bytes. An ``if_value`` of None matches when ``get`` returns None: the key does not
-    exist, or its value is null.
+    The cluster compares bytes, so it reports a conflict if an equal value was encoded differently.
+    The write is then sent again, with the revision of that value as its condition.
+
+    ``if_value=None`` matches if the key does not exist or its value is null.
     """
     wanted = operation
     if wanted.if_value is None:
@@ -92,9 +93,9 @@ def _matching_revision(
 
 
 def cas(requests: RequestBuilder[Any], operation: Set) -> Steps[int | None]:
-    """Write a key and return its new revision, or None if the key has changed.
+    """Write a key if its conditions hold. Return its new revision, or None after a conflict.
 
-    Without ``if_mod_rev``, an ``if_value`` of None is compared, too.
+    ``if_value=None`` expects a missing key or a null value, unless ``if_mod_rev`` is given.
     """
     try:
         if operation.if_mod_rev is None or operation.if_value is not None:
@@ -237,7 +238,10 @@ def _conditions(operations: Sequence[Operation]) -> list[bytes]:
 
 
 def _read(codec: Codec[Any], keys: Sequence[bytes]) -> Steps[_Found]:
-    """Read the values of keys, if equal values may have different bytes."""
+    """Read the stored bytes of ``keys``, so that the client can compare their decoded values.
+
+    Nothing is read if the codec always encodes equal values as equal bytes.
+    """
     found: _Found = {}
     asked = [] if _is_exact(codec) else [Get(key) for key in dict.fromkeys(keys)]
     for start in range(0, len(asked), OPERATIONS_MAX):
@@ -252,7 +256,11 @@ def _read(codec: Codec[Any], keys: Sequence[bytes]) -> Steps[_Found]:
 
 
 def _exact(codec: Codec[Any], operations: Sequence[Operation], found: _Found) -> list[Operation]:
-    """Replace expected values with equal stored bytes, until the first change of their key."""
+    """Replace each ``if_value`` with the key's stored bytes, if they decode to an equal value.
+
+    An operation stays unchanged if an earlier operation writes its key, because the bytes in
+    ``found`` may be outdated by then.
+    """
     exact: list[Operation] = []
     changed: set[bytes] = set()
     for operation in operations:

@@ -43,8 +43,8 @@ class Written(msgspec.Struct, frozen=True):
 class Item(msgspec.Struct, Generic[V], frozen=True):
     """One key of a range. It can be unpacked as ``key, value``.
 
-    In a range at a past revision, and in later pages of ``items``, a key that has changed since may
-    lack ``ttl`` and ``session``.
+    ``ttl`` and ``session`` may be missing if the key has changed since the revision that is read.
+    That can happen in a ``range`` with ``at_rev``, and after the first page of ``items``.
     """
 
     key: bytes
@@ -130,7 +130,7 @@ class Fence(msgspec.Struct, frozen=True):
 
 
 class LockFence(Fence, frozen=True):
-    """The fence of a lock. It has the whole key, so it is the same in every namespace."""
+    """The fence of a lock. Its key includes the namespace prefix, so it works in any namespace."""
 
     def __eq__(self, other: object) -> bool:
         """Compare this fence with any fence."""

@@ -38,7 +38,7 @@ _NAMES: Final = [kind.__name__ for kind in get_args(Operation)]
 
 
 class OneWrite(list[maps.Operation]):
-    """The operations of a batch that takes one sequence number as a whole, not one for each."""
+    """Marks the operations of a batch as a single write, so that they share one sequence number."""
 
     __slots__ = ()
 
@@ -73,7 +73,10 @@ class RequestSpec(msgspec.Struct, Generic[T], frozen=True, gc=False):
 
 
 class AtLeader(RequestSpec[T], frozen=True, gc=False):
-    """A request of a watch for the node that answers reads, which has their revisions."""
+    """A watch request that goes to the leader, although any node can serve a watch.
+
+    Reads go to the leader too, so it already has every revision that a read has returned.
+    """
 
     @property
     def any_node(self) -> bool:

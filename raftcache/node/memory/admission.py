@@ -79,14 +79,21 @@ Decision: TypeAlias = Admit | Wait | Refuse
 
 
 def fits_easily(growth: int, job_growth: int, ledger: Ledger) -> bool:
-    """Return whether half of the cache stays free, so that writes need no separate decisions."""
+    """Return whether at least half of the cache is still free after ``growth`` more bytes.
+
+    ``job_growth`` must also fit in the limit of the job databases. If both hold, the writes can be
+    admitted together, without calling :func:`decide` for each write.
+    """
     if job_growth and ledger.pending_job_growth + job_growth > ledger.job_share.free_bytes:
         return False
     return (ledger.free - growth) * 2 >= ledger.node.limits.cache_bytes
 
 
 def decide(write: Write, ledger: Ledger) -> Decision:
-    """Return what happens to a write that follows the entries of the ledger."""
+    """Decide whether a write is admitted, waits or is refused.
+
+    ``ledger`` accounts for the memory of earlier writes that are not applied yet.
+    """
     if write.rewritten:
         if write.rewritten > REWRITTEN_BYTES_MAX:
             return Refuse("rewrites", write.rewritten)
@@ -105,7 +112,11 @@ def decide(write: Write, ledger: Ledger) -> Decision:
 
 
 def _without_free_memory(write: Write, ledger: Ledger) -> Decision:
-    """Prefer evictions, then an exemption, then the memory that the write frees itself."""
+    """Decide about a write that does not fit in the free memory.
+
+    The first choice is to evict keys. If that is not enough, the write may be exempt from the
+    limit. The last choice is to count the memory that the write itself frees.
+    """
     if ledger.node.store.has_flushed_keys:
         return Wait("flush")
     if write.growth > max(0, ledger.free) + write.evictable:
@@ -158,15 +169,20 @@ def _exemption(write: Write, ledger: Ledger) -> Admit | None:
 
 
 def _may_reuse_memory(write: Write, ledger: Ledger) -> bool:
-    """Return whether a write is judged by its net growth.
+    """Return whether the memory that a write frees may be subtracted from what it needs.
 
-    In a merged request, producers would take the memory that workers give back to the reserve.
+    This is not allowed for a request that merges the writes of several clients. Producers of jobs
+    would otherwise take the memory that workers give back to the reserve.
     """
     return write.kind != "merged" and is_overestimated(write.command, ledger.node.store)
 
 
 def _by_net_growth(write: Write, ledger: Ledger) -> Decision:
-    """Let a write use the memory that it frees. A dry run is exact only after earlier writes."""
+    """Decide about a write by its net growth: the memory that it adds, less what it frees.
+
+    Measuring that can take a dry run, which is exact only after all earlier writes are applied. So
+    the write may have to wait for them.
+    """
     command, store = write.command, ledger.node.store
     reused = certain_deletes(command).difference(ledger.evictor.chosen)
     growth = write.growth - sum(map(store.size_of, reused))

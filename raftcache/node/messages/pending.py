@@ -107,7 +107,7 @@ class ForwardedRequests:
 
     @property
     def next_deadline_ms(self) -> int:
-        """No request times out before this time, which may be ``NEVER``."""
+        """The earliest time at which a request may time out, or ``NEVER`` if no request waits."""
         return self._next_deadline_ms if self._by_number else NEVER
 
     def add(self, pending: Pending, leader: ServerId, term: Term) -> int:
@@ -156,10 +156,11 @@ class ForwardedRequests:
 
 
 class HeldBytes:
-    """Limits the size of waiting requests, without counting each one that is answered.
+    """Limits the total size of waiting requests.
 
-    Requests are added up as they arrive. When the sum reaches the limit, the requests that still
-    wait are counted again, but at most once in a millisecond.
+    For speed, the total grows when a request arrives, but does not shrink when a request is
+    answered. When the total reaches the limit, it is recomputed from the requests that still wait,
+    at most once per millisecond.
 
     Args:
         bytes_max: the limit.

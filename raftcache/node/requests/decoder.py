@@ -29,7 +29,8 @@ class RequestDecoder:
     def decode(self, frame: bytes) -> Request:
         """Return the request in this frame.
 
-        A numbered write may be oversized: only the leader knows whether it is a repetition.
+        The size limit for values is not enforced here for a write with a sequence number. The write
+        may be a retry of an applied write, and only the leader can tell.
 
         Raises:
             Refused: The request is invalid.
@@ -52,6 +53,9 @@ class RequestDecoder:
             self._size_bytes -= len(frame)
 
     def is_numbered(self, frame: bytes) -> bool:
-        """Return whether this is a known request that takes effect once, however often it comes."""
+        """Return whether ``frame`` is a remembered large request whose writes are all numbered.
+
+        Such a request takes effect only once, however often it arrives.
+        """
         request = self._known.get(frame)
         return request is not None and idempotency_key_of(request.command) is not None

@@ -34,11 +34,11 @@ _NOT_REMEMBERED: Final = frozenset({Failure, ReplyNotKept, CollectionResult})
 
 
 def idempotency_key_of(command: Part | None) -> Hashable | None:
-    """Return a value that a write shares only with its repetitions.
+    """Return a key that is equal for a write and its retries, and differs for other writes.
 
-    The state machine treats commands with the same session, number and digest as one. If ``ack`` is
-    the same too, applying one of them is enough. None means that some of the writes have no
-    sequence number, so every copy must be applied.
+    The key consists of the session, the sequence number, ``ack`` and the digest. Of several
+    commands with the same key, only one needs to be applied. Return None if a write in the command
+    has no sequence number: then every copy must be applied.
     """
     if type(command) is IdempotentBatch:
         return (command.session, command.first_seq, command.ack, command.digests)
@@ -180,7 +180,7 @@ class ProposedTable:
 
     @property
     def next_deadline_ms(self) -> int:
-        """No request times out before this time, which may be ``NEVER``."""
+        """The earliest time at which a request may time out, or ``NEVER`` if no request waits."""
         return min([group.deadline_ms for group in self._by_index.values()], default=NEVER)
 
     def take_expired(self, now_ms: int) -> Iterable[Pending]:

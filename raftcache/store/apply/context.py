@@ -157,7 +157,10 @@ class StagedChanges:
         self.records[key] = with_lifetime(before, deadline_ms, ttl_ms, before.session)
 
     def undo(self, _span: Span, at_rev: int) -> dict[bytes, Record | None]:
-        """Return no differences for :meth:`count` and :meth:`scan`."""
+        """Return an empty dict, because a transaction reads only the current revision.
+
+        This is the counterpart of :meth:`Keyspace.undo`.
+        """
         assert at_rev == self.store_rev, "a transaction reads the present state"
         return {}
 
@@ -238,7 +241,7 @@ Handler: TypeAlias = Callable[["ExecutionContext", Any], Any]
 
 @dataclass(slots=True)
 class ExecutionContext:
-    """The state that a command works on, and what it may still use."""
+    """The state that a command works on, and its remaining budgets, such as bytes of the reply."""
 
     keyspace: Keyspace
     view: Keyspace | StagedChanges
@@ -274,15 +277,19 @@ class ExecutionContext:
     """None if the commands are only tried out."""
 
     def too_large(self, message: str, limit: str) -> Failure:
-        """Return a failure that names its limit.
+        """Return a ``too_large`` failure whose message names the exceeded ``limit``.
 
-        Sessions save the texts of results, so the entries of earlier versions keep their texts.
+        Log entries below ``NAMED_LIMITS_VERSION`` get the message without the name. Sessions store
+        the messages of results, so a changed message would change the replicated state.
         """
         is_named = self.is_query or self.keyspace.command_version >= NAMED_LIMITS_VERSION
         return Failure("too_large", f"{message} ({limit})" if is_named else message)
 
     def charge_rewrite(self, size: int) -> bool:
-        """Count bytes that are added by a copy or an offset; False: they are too many."""
+        """Charge ``size`` bytes to the command's budget for copies and writes at an offset.
+
+        Return False, and charge nothing, if they do not fit.
+        """
         fits = self.rewritten_bytes + size <= REWRITTEN_BYTES_MAX
         self.rewritten_bytes += size if fits else 0
         return fits
@@ -300,9 +307,10 @@ class ExecutionContext:
         return True
 
     def _exempts(self, size: int) -> bool:
-        """Return whether a large value is the one that is not counted: the largest so far.
+        """Return whether a value is the largest so far, and so is exempt from the reply budget.
 
-        So every stored value can be read, whatever ``limits.value`` is or was.
+        With one exempt value per reply, every stored value can be read, even if ``limits.value``
+        was higher when it was written.
         """
         is_known = self.is_query or self.keyspace.command_version >= LARGE_VALUES_VERSION
         return is_known and size > self.largest_bytes

@@ -79,7 +79,11 @@ def set_value(
     ttl_ms: int = 0,
     session: int = 0,
 ) -> SingleResult:
-    """Store a value if the conditions hold; the last three parameters are fields of a record."""
+    """Execute a ``set``: store the value if the command's conditions hold.
+
+    ``deadline_ms`` is when the key expires, ``ttl_ms`` is its sliding time to live, and ``session``
+    is the session to which it is bound. For each of them, 0 means none.
+    """
     key = command.key
     view = context.view
     before = view.get(key)
@@ -117,7 +121,7 @@ def set_with_options(context: ExecutionContext, command: SetWithOptions) -> Sing
 
 
 def set_keeping_ttl(context: ExecutionContext, command: SetKeepingTtl) -> SingleResult:
-    """Store a value without changing when the key ends."""
+    """Store a value. An existing key keeps its time to live and its session."""
     before = context.view.get(command.key)
     if before is None:
         return set_value(context, command)
@@ -142,7 +146,10 @@ def delete(context: ExecutionContext, command: Delete) -> SingleResult:
 
 
 def _previous(context: ExecutionContext, before: Record | None) -> tuple[bytes | None, bool, bool]:
-    """Return ``prev``, ``has_prev`` and ``prev_omitted`` for a result that is to contain them."""
+    """Return the result fields for the previous value: ``prev``, ``has_prev``, ``prev_omitted``.
+
+    The value is omitted if it does not fit in the reply.
+    """
     prev = None if before is None else before.value
     assert prev is None or isinstance(prev, bytes), "a collection was refused"
     return (prev, True, False) if context.fits_reply(prev) else (None, False, True)
@@ -194,7 +201,11 @@ def increment(
 
 
 def _integer_in(context: ExecutionContext, value: bytes) -> int | None:
-    """Parse a value; a long one only once in an entry, because the error depends on all of it."""
+    """Return ``value`` as an integer, or None if it is not an integer.
+
+    A long value must be scanned completely to choose the right error. So its result is cached until
+    the end of the log entry.
+    """
     if len(value) <= COPIED_BYTES_MAX:
         return parse_integer(value)
     if value not in context.long_integers:  # A bytes object remembers its hash.
@@ -206,7 +217,10 @@ def _integer_in(context: ExecutionContext, value: bytes) -> int | None:
 def replace_value(
     context: ExecutionContext, key: bytes, value: Value, before: Record | None, deadline_ms: int = 0
 ) -> Record:
-    """Store a value without changing when the key ends; a new key gets the deadline."""
+    """Store a value. An existing key keeps its time to live and its session.
+
+    ``deadline_ms`` applies only if the key is new.
+    """
     put = context.view.put
     if before is None:
         return put(key, value, None, deadline_ms)
@@ -302,7 +316,7 @@ def set_deadline(context: ExecutionContext, command: SetDeadline) -> SingleResul
 
 
 def _removal_kind(context: ExecutionContext, command: SetDeadline) -> int:
-    """Return whether a deadline that has passed is an expiry, or a request to delete the key."""
+    """Return ``EXPIRE`` or ``DELETE``: how to report a key whose new deadline has passed."""
     has_run_out = command.ttl_ms == 0 and command.unix_ms is not None
     is_known = context.keyspace.command_version >= NOTIFICATIONS_VERSION
     return EXPIRE if has_run_out and is_known else DELETE

@@ -1,7 +1,8 @@
-"""Sends the first request of a call without a task, and reports its success as the reply arrives.
+"""The fast path of the asyncio client: sends a request without creating a task.
 
-Nearly every call ends with that reply. In any other case a task continues the call, as if it had
-sent the request itself. The blocking client has a module of the same name.
+Nearly every call succeeds with this first attempt, and gets its result as soon as the reply
+arrives. Otherwise a task takes over the call, including the request in flight. The blocking client
+has a module of the same name.
 """
 
 import asyncio
@@ -34,7 +35,10 @@ _ONCE = Kind.ONCE
 
 
 def is_last_callback(loop: asyncio.AbstractEventLoop) -> bool:
-    """Return whether the loop is known to have nothing else to run, so no call can join this."""
+    """Return whether the event loop is known to have no other callback ready to run.
+
+    No other call can then join a batch, so there is no reason to delay the current call.
+    """
     return not getattr(loop, "_ready", True)
 
 
@@ -53,12 +57,15 @@ class _Attempt(FirstRequest):
     deliver: Deliver
 
     def release(self) -> None:
-        """Let the cluster reject the write if it arrives late."""
+        """Settle the sequence numbers. After the next ``ack``, the cluster rejects a late copy."""
         if self.numbered is not None:
             self.numbered.numbers.settle()
 
     def finish(self, outcome: maps.Result | BaseException) -> None:
-        """Release what an interrupted task may have left, and deliver the outcome of the call."""
+        """Deliver the outcome of the call, after releasing its sequence numbers and request id.
+
+        A task that was interrupted may not have released them.
+        """
         self.release()
         self.connection.forget(self.id)
         self.deliver(outcome)
@@ -175,7 +182,10 @@ class AsyncDirectCalls:
         self._tasks.add(task)
 
     def _on_task_end(self, request_id: int, task: asyncio.Task[None]) -> None:
-        """Replace a task that a signal handler has ended before it took over its call."""
+        """Forget a finished task, and start another task if its call is still waiting.
+
+        That happens if a signal handler raises an exception before the task takes over the call.
+        """
         self._tasks.discard(task)
         if request_id in self._attempts and not task.cancelled():
             self._start_task(request_id)

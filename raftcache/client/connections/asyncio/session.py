@@ -64,7 +64,10 @@ class AsyncSessionManager(SessionManager):
             del self._cleanups[task]
 
     def stop(self) -> list[asyncio.Task[None]]:
-        """Cancel the tasks and return them. The cluster deletes the keys when the session ends."""
+        """Cancel the tasks for renewals and cleanups, and return them.
+
+        Cleanups need not finish, because the cluster deletes their keys when the session ends.
+        """
         self._is_stopped = True
         tasks = [task for task in (self._renewing, *self._cleanups) if task is not None]
         for task in tasks:

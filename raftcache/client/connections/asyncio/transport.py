@@ -38,7 +38,10 @@ class FirstRequest(msgspec.Struct):
     reports: list[Report]
 
     def adopt(self, call: routing.RoutedCall, report: Callable[[Report], None]) -> int:
-        """Make this the first request of ``call``, with outcomes to ``report``; return its id."""
+        """Hand this request over to ``call``, and return the id of the request.
+
+        ``report`` receives the outcome of the request, at once if it is already known.
+        """
         step = call.send_to(self.connection.endpoint, self.sent_ms)
         if self.reports:
             report(self.reports[0])
@@ -140,7 +143,7 @@ class AsyncTransport:
         self._context.end()
 
     def abandon(self) -> None:
-        """Close all connections after their event loop, which has ended all calls."""
+        """Close all connections when their event loop is already closed, so no call is running."""
         self._is_closed = True
         self._context.end()
 
@@ -159,7 +162,10 @@ class AsyncTransport:
         return connection
 
     def _on_late_reply(self, connection: AsyncConnection) -> bool:
-        """Use a retired connection again, unless a newer one works; return whether it is used."""
+        """Put a retired connection back into use, because it has delivered a reply after all.
+
+        Return False, and leave it retired, if its replacement has already delivered a reply.
+        """
         newer = self.connections.get(connection.endpoint)
         if newer is not None and newer.has_answered:
             return False

@@ -1,8 +1,9 @@
-"""Sends the first request of a call in the caller's thread, over a connection that is open.
+"""The fast path of the blocking client: sends a request directly from the caller's thread.
 
-Nearly every call ends with the reply to it. In any other case the worker continues the call, as if
-it had sent that request itself (:mod:`.worker`). So only the worker connects, opens sessions and
-decides what to retry. A :class:`Driver` has both the connections and the worker.
+The fast path needs an open connection, and makes one attempt. Nearly every call succeeds with that
+attempt. Otherwise the worker thread takes over the call, including the request in flight
+(:mod:`.worker`). So only the worker connects, opens sessions and decides what to retry. A
+:class:`Driver` has both the connections and the worker.
 
 A signal handler can run between any two instructions of this file. It may raise an exception, use
 the client, or close it. Rules of this file:
@@ -58,7 +59,11 @@ class _Attempt(FirstRequest):
         return self.owner.setdefault(None, claimant) == claimant
 
     def release(self) -> None:
-        """Drop unsent data, and let the cluster reject the write if it arrives late."""
+        """Give up the attempt: settle its sequence numbers, and close its connection.
+
+        Unsent data is dropped. After the next ``ack``, the cluster rejects a late copy of the
+        write.
+        """
         if self.numbers is not None:
             self.numbers.settle()
         if self.connection is not None:
@@ -66,10 +71,10 @@ class _Attempt(FirstRequest):
 
 
 class Driver:
-    """A worker and its connections, for the calls of one thread at a time.
+    """Sends the calls of one thread at a time, directly or through its own worker thread.
 
-    The worker may be busy during a direct call. ``callees`` are the threads that run a call of the
-    client at present.
+    The worker may be busy with other work during a direct call. ``callees`` has the ids of the
+    threads that are currently inside a call of the client.
     """
 
     def __init__(
@@ -134,7 +139,10 @@ class Driver:
             self.transport.close()
 
     def close_unused(self) -> bool:
-        """Do :meth:`BlockingTransport.close_unused` in the thread of any worker."""
+        """Call :meth:`BlockingTransport.close_unused`. This is safe in any worker thread.
+
+        Return False if another thread is already closing connections.
+        """
         if not self._closing.acquire(False):
             return False
         try:
@@ -145,9 +153,9 @@ class Driver:
                 self.close()
 
     def _try(self, attempt: _Attempt, spec: RequestSpec[Any], deadline_ms: float) -> bool:
-        """Send the request if that is possible at once; return whether the call is complete.
+        """Try the fast path: send the request, and wait briefly. Return whether the call succeeded.
 
-        If it is not, ``attempt`` has a connection exactly if the request was sent.
+        After False, ``attempt.connection`` is set if the request was sent, and None otherwise.
         """
         routing = self._routing
         kind = spec.kind
@@ -193,7 +201,10 @@ class Driver:
         return attempt.numbered
 
     def _send(self, connection: Connection, kind: Kind, request: bytes, now: float) -> bool:
-        """Return whether the request was sent. A non-retryable request needs more care."""
+        """Send the request if the connection is known to work; return whether it was sent.
+
+        For a write that can't be retried, this first checks that the connection has not ended.
+        """
         if not connection.has_answered or (kind is _MUTATION and connection.has_ended()):
             return False
         is_named = self._routing.nodes.ask(connection, self._routing.leader, now)
@@ -226,10 +237,11 @@ class Driver:
         )
 
     def _abandon(self, attempt: _Attempt, spec: RequestSpec[Any], error: BaseException) -> None:
-        """Release what an interrupted call holds, unless the worker has continued it.
+        """Clean up after an interrupted call, unless the worker has taken it over.
 
         Raises:
-            IndefiniteError: ``error`` says that nothing was sent, but the request was.
+            IndefiniteError: The request was already sent. This replaces an ``error`` that would
+                wrongly tell the caller that nothing was sent.
         """
         is_sent = False
         if attempt.claim("caller"):

@@ -1,10 +1,11 @@
-"""The drivers of a blocking client, so that several threads can call it at the same time.
+"""Lets several threads call a blocking client at the same time, each through its own driver.
 
-The pools of a process share a number of drivers that depends on its limit of open files. A thread
-waits only for the drivers of its own client, because another client's cluster may be down.
+A driver is a worker thread with its connections. The limit of open files determines how many
+drivers a process has, and the pools of all its clients share that number. A thread waits only for
+the drivers of its own client, because another client's cluster may be down.
 
-The main thread has a driver to itself. An exception of a signal handler could strike there at any
-time, and a driver that was taken from a pool would be lost.
+The main thread has a dedicated driver. A signal handler can raise an exception in that thread at
+any time, so a borrowed driver might never be returned to the pool.
 """
 
 from collections import deque
@@ -133,7 +134,10 @@ class DriverPool:
         return len(self._others)
 
     def _size_max(self) -> int:
-        """Return an equal share of the process's drivers, or all that the other pools leave."""
+        """Return how many drivers this pool may have.
+
+        Each pool gets an equal share of the process's limit, or more while other pools use less.
+        """
         total = descriptors.drivers_max()
         sizes = [pool.size for pool in self._pools.copy() if pool is not self]
         return min(DRIVERS_MAX, max(1, total // (len(sizes) + 1), total - sum(sizes)))

@@ -67,7 +67,11 @@ class BlockingSessionManager(SessionManager):
         self._start_guard = Guard("starting the thread of a listener")
 
     def try_number(self, fields: maps.Operation, numbers: AllocatedNumbers) -> Numbered | None:
-        """Number a write without a lock. None: it needs a session, time, or the lock (no GIL)."""
+        """Give a write its sequence numbers without taking a lock, or return None.
+
+        None means that no session is open, that too many writes are unanswered, or that Python runs
+        without the GIL and so needs the lock.
+        """
         return SessionManager.try_number(self, fields, numbers) if _has_gil() else None
 
     async def _open_or_wait(self, transport: Transport, deadline_ms: float) -> None:
@@ -109,7 +113,10 @@ class BlockingSessionManager(SessionManager):
             return None  # it is being closed
 
     def _on_outage(self) -> None:
-        """Notify the listeners in the thread of a watch. That of the session may be renewing."""
+        """Notify the listeners that an outage of watches has begun or ended.
+
+        This runs in the watch's thread, because the session's thread may be blocked in a renewal.
+        """
         self._start_listeners()
         if self._waiting:
             with self._start_guard:

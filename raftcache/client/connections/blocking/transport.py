@@ -147,9 +147,10 @@ class BlockingTransport:
             connection.close()
 
     def close_unused(self) -> bool:
-        """Close unused connections except for the latest; return whether that is unused, too.
+        """Close the connections that have been idle for ``IDLE_MS``, except the last one used.
 
-        Any thread can call this, but not during :meth:`close`.
+        Return whether that last connection has been idle for so long too, or there is none. Any
+        thread can call this, but not during :meth:`close`.
         """
         idle = list(self._connections.copy().values())
         since_ms = now_ms() - IDLE_MS
@@ -162,9 +163,10 @@ class BlockingTransport:
                 connection.close()
 
     def _make_room(self, endpoint: str) -> None:
-        """Before connecting to a node, keep only one other connection if descriptors are scarce.
+        """If file descriptors are scarce, close all connections but one before opening another.
 
-        The oldest unanswered request is kept, so that a slow node can still complete the call.
+        The connection with the oldest unanswered request stays open, so that a slow node can still
+        complete the call.
         """
         idle = list(self._connections.copy())
         if endpoint in idle or len(idle) + len(self._unanswered) <= 1 or are_plenty():
@@ -234,7 +236,9 @@ class BlockingTransport:
     def _check_cluster_id(
         self, call: routing.RoutedCall, connection: Connection, step: routing.Send
     ) -> maps.Result | None:
-        """Ask a node for its cluster id. Unless it is the right one, settle the step as not sent.
+        """Check that a node belongs to the expected cluster, before the call's request is sent.
+
+        If the node reports another cluster id or none, the outcome of the step is ``NotSent``.
 
         Returns:
             The reply to an earlier request, if it has completed the call meanwhile.
@@ -296,9 +300,10 @@ class BlockingTransport:
     def _listen(
         self, call: routing.RoutedCall, by_ms: float, current: Connection | None = None
     ) -> maps.Result | None:
-        """Wait for a reply to any request of this call. None: it is time for the next step.
+        """Wait until ``by_ms`` for a reply to any request of this call.
 
-        ``current`` has the request of this step. A pause has none.
+        Return the reply that completes the call, or None if the call must take its next step.
+        ``current`` is the connection of this step's request, or None during a pause.
         """
         while True:
             left_ms = _left_ms(by_ms)

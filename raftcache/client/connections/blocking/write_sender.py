@@ -76,8 +76,9 @@ class WriteSender:
     ) -> list[RequestError | None]:
         """Send a batch, and return each operation's error or None. An empty batch is a probe.
 
-        ``timeout_ms`` is for a fast link. With ``in_last_session``, the batch uses the same session
-        as the previous batch. Once its reply arrives, no earlier batch can take effect any more.
+        ``timeout_ms`` is extended on a slow link. With ``in_last_session``, the batch uses the same
+        session as the previous batch. Its reply then proves that no earlier batch can take effect
+        any more.
 
         Raises:
             RequestError: The whole batch has failed.

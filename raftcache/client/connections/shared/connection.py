@@ -165,9 +165,10 @@ class Connection:
         return self._connector.is_not_found or bool(self._poller.poll(math.ceil(wait_ms)))
 
     def await_frame(self, until_ms: float) -> bytes | None:
-        """Wait for a message and :meth:`receive` it. None: it is too late, or the connection ended.
+        """Wait for a message and return its body, or None if time is up or the connection ends.
 
-        This needs fewer system calls than :meth:`wait`. And pyzmq prolongs a wait at each signal.
+        Compared with :meth:`wait`, this needs fewer system calls. It also keeps its deadline when
+        signals arrive, each of which would prolong a wait in pyzmq.
         """
         if zmq_poll(self._only_dealer, 0):  # faster than the option EVENTS
             return self.receive()
@@ -199,8 +200,9 @@ class Connection:
     def receive(self) -> bytes | None:
         """Return the body of the next message, or None if there is none.
 
-        Asking for the end of a message takes longer than receiving it. The frames of a malformed
-        one are returned separately, and the caller finds that they are no reply.
+        For speed, this assumes that a message consists of a delimiter and a body, without checking
+        where it ends. So the frames of a malformed message are returned one by one, and the caller
+        rejects them when it decodes them.
         """
         try:
             delimiter = self._recv(_NOBLOCK)

@@ -1,8 +1,8 @@
 """Lets both clients run the same coroutines, for sessions and watches.
 
-Such a coroutine awaits nothing but a :class:`Transport`. That of the asyncio client suspends it.
-That of the blocking client blocks the thread instead, so the coroutine runs to its end in one step
-and needs no event loop (:func:`run_blocking`).
+Such a coroutine awaits only the methods of a :class:`Transport`. The asyncio transport suspends the
+coroutine, as usual. The blocking transport blocks the thread instead, so the coroutine runs to its
+end in one step and needs no event loop (:func:`run_blocking`).
 """
 
 from collections.abc import Callable, Coroutine
