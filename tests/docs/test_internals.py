@@ -1,12 +1,19 @@
 """The pages for contributors name only code that exists. ``test_facts`` checks whole paths."""
 
 import re
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from raftcache import raft
+from raftcache import Client, raft
+from tests.support.fake_node import FakeNode, leader_at
 from tests.support.paths import ROOT
+from tests.support.simulated_nodes import ready
+from tests.support.waiting import BOUND_S
 
 CHAPTERS = [
     ROOT / f"docs/internals/{name}.md"
@@ -56,3 +63,56 @@ def test_the_names_in_a_step_of_a_recipe_are_in_its_files() -> None:
         for name, files in named
         if not any(re.search(rf"\b{name}\b", (ROOT / file).read_text()) for file in files)
     ] == []
+
+
+@contextmanager
+def traced_calls() -> Iterator[list[tuple[str, str]]]:
+    """Record the name and the file of each function that this thread or a new thread calls."""
+    calls = []
+
+    def record(frame, event, _argument):
+        if event == "call" and is_tracing:
+            calls.append((frame.f_code.co_qualname, frame.f_code.co_filename))
+
+    is_tracing = True
+    threading.setprofile(record)
+    sys.setprofile(record)
+    try:
+        yield calls
+    finally:
+        is_tracing = False  # for threads that outlive the block
+        sys.setprofile(None)
+        threading.setprofile(None)
+
+
+def calls_of_a_set() -> list[tuple[str, str]]:
+    """Trace a ``set`` of a real client, whose requests are relayed to simulated nodes."""
+    cluster, leader, _ = ready()
+
+    def relay(node, request):
+        fields = {name: value for name, value in request.items() if name != "id"}
+        return cluster.ask(leader, **fields) | {"id": request["id"]} | leader_at(node.endpoint)
+
+    with (
+        traced_calls() as calls,
+        FakeNode(relay) as node,
+        Client(node.endpoint, timeout=BOUND_S, session_ttl=600) as cache,
+    ):
+        cache.session()
+        cluster.elect()  # Let the followers catch up, so that the trace has only one entry.
+        calls.clear()
+        cache.set("greeting", "hello")
+        return calls.copy()
+
+
+def test_a_set_calls_the_functions_of_the_overview_in_their_order() -> None:
+    overview = (ROOT / "docs/internals/overview.md").read_text(encoding="utf-8")
+    section = overview.partition("## A write from end to end")[2].partition("\n## ")[0]
+    steps = re.findall(r"^\| `(.+?)` \| `(.+?)` \|", section, re.MULTILINE)
+    later_calls = iter(calls_of_a_set())
+
+    assert 0 < len(steps) == section.count("\n| `")
+    for name, file in steps:
+        assert any(called == name and path.endswith(file) for called, path in later_calls), (
+            f"{name} in {file} is not called after the previous step"
+        )
