@@ -102,7 +102,9 @@ def await_ready(
             find_unrecoverable(supervisor, not_ready, failed)
             progress.update(view, not_ready)
             is_late = deadline.has_passed or _lacks_files(view, not_ready, began)
-            if is_late or progress.is_stalled or only_failed or not view.supervisor_running:
+            # A node that is cut off only has to answer, and no fault of links prevents that.
+            is_stalled = progress.is_stalled and bool(view.disk_faults)
+            if is_late or is_stalled or only_failed or not view.supervisor_running:
                 raise _explain(paths, view, not_ready, failed, time.monotonic() - began)
             time.sleep(max(POLL_SECONDS, POLL_SHARE * (time.monotonic() - began)))
 

@@ -10,6 +10,7 @@ import pytest
 
 from orchestrator import progress
 from orchestrator.admin import access
+from orchestrator.admin.faults import FaultList
 from orchestrator.admin.observe import start_progress
 from orchestrator.admin.observe.probe import Prober
 from orchestrator.admin.observe.start_progress import StartProgress
@@ -337,3 +338,20 @@ def test_the_start_of_a_follower_waits_for_the_removal_of_expired_keys(tmp_path,
     paths = Paths(tmp_path / "cluster.yaml", tmp_path)
 
     assert readiness.await_ready(paths, None, seconds=SECONDS, names=["n2"]) is done
+
+
+def test_a_node_that_is_cut_off_gets_the_usual_time_for_its_start(tmp_path, monkeypatch):
+    cut = {"faults": [{"peer": "n3", "direction": "out", "drop": 1.0}]}
+    others = [node("n1", role="leader", term=4, status=cut), node("n2", status=cut)]
+    starting = view_of(*others, node("n3", state="silent"))
+    done = view_of(*others, node("n3"))
+    views = iter([starting, starting, done])
+    monkeypatch.setattr(start_progress, "STALLED_SECONDS", 0)
+    monkeypatch.setattr(start_progress, "UPDATE_SECONDS", 0)
+    monkeypatch.setattr(readiness, "FaultFile", lambda _: SimpleNamespace(faults=FaultList()))
+    monkeypatch.setattr(readiness, "observe", lambda *_: next(views))
+    monkeypatch.setattr(readiness, "prober_of", lambda *_: Prober({}))
+    monkeypatch.setattr(readiness, "find_unrecoverable", lambda *_: None)
+    paths = Paths(tmp_path / "cluster.yaml", tmp_path)
+
+    assert readiness.await_ready(paths, None, seconds=SECONDS, names=["n3"]) is done
