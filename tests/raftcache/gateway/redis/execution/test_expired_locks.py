@@ -5,7 +5,7 @@ import time
 import pytest
 
 from tests.support.lua import needs_lua
-from tests.support.redis_cluster import JOBS, OK, is_write, mentions, read, send
+from tests.support.redis_cluster import JOBS, OK, is_write, mentions, read, run, send
 
 NIL = b"$-1\r\n"
 LOCK = "SET a 1 NX EX 30"
@@ -95,3 +95,17 @@ def test_a_lock_between_scripts_is_repeated(cluster):
 
     assert end_outage() == [b":1\r\n", OK, b":2\r\n"]
     assert cluster.names == ["a"]
+
+
+@needs_lua
+@pytest.mark.processes
+@pytest.mark.parametrize(("seconds", "is_shared"), [(60, True), (2, False)])
+def test_a_lock_that_outlasts_the_timeout_shares_a_commit_with_scripts(cluster, seconds, is_shared):
+    run(cluster.wire, "PFADD visitors 0")
+    cluster.forget_requests()
+
+    run(
+        cluster.wire, "; ".join(f"PFADD visitors {n}; SET {n} 1 NX EX {seconds}" for n in range(20))
+    )
+
+    assert (len(cluster.writes) < 20) == is_shared
