@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 from raftcache.common.text.program import PROGRAM
+from raftcache.storage.clock_file import CLOCK_NAME
 from raftcache.storage.identity import IDENTITY_NAME
 
 from ...display import from_here
@@ -99,9 +100,20 @@ def _require_movable(paths: Paths, plan: RecoveryPlan) -> None:
     require_disposable(paths, [paths.data(node.name) for node in plan.old.nodes])
 
 
+def _cluster_ids(folder: Path) -> dict[Path, str | None]:
+    """Return the files of a node, each with the id of the cluster that wrote it.
+
+    The clock file has no id, and belongs to the identity beside it. It is listed first, so that an
+    interrupted removal never leaves it without that identity.
+    """
+    ids = {file: cluster_id_in(file) for file in stored_files(folder)}
+    clock = folder / CLOCK_NAME
+    return {clock: ids.get(folder / IDENTITY_NAME), **ids} if clock.exists() else ids
+
+
 def _delete_new_files(folder: Path, plan: RecoveryPlan) -> None:
-    for file in stored_files(folder):
-        if cluster_id_in(file) == plan.new_id:
+    for file, cluster_id in _cluster_ids(folder).items():
+        if cluster_id == plan.new_id:
             file.unlink()
 
 
@@ -176,8 +188,8 @@ def _undo(paths: Paths, work: Path, plan: RecoveryPlan, notify: Callable[[str], 
 def _put_back(kept: Path, folder: Path, plan: RecoveryPlan) -> None:
     """Return its old files to a node, unless the user has given it other files."""
     old_files = plan.files.get(folder.name, set())
-    for file in stored_files(folder) if kept.exists() else []:
-        if cluster_id_in(file) not in {None, plan.old.cluster_id}:
+    for file, cluster_id in _cluster_ids(folder).items() if kept.exists() else []:
+        if cluster_id not in {None, plan.old.cluster_id}:
             move_file(file, kept.with_name(f"{kept.name}.new"))
     if not fingerprints(folder) <= old_files:
         return

@@ -96,6 +96,7 @@ def test_folders_that_are_put_back_undo_the_recovery(original, paths, step, is_l
 
     assert (contents(paths.nodes), load(paths)) == (contents(original), before)
     assert paths.data("n3").is_symlink() == is_linked
+    assert (paths.data("n3") / "clock").read_bytes() == (original / "n3/clock").read_bytes()
 
 
 def test_up_returns_to_the_old_cluster_after_an_interrupted_undo(original, paths):
