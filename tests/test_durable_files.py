@@ -24,7 +24,7 @@ OTHER_WRITES = {
     "orchestrator/hosting/processes/job_marks.py": (1, "the mark of a running process"),
     "orchestrator/hosting/supervision/supervisor.py": (1, "the output of supervisord"),
     "orchestrator/hosting/supervision/supervisord.py": (1, "log messages"),
-    "orchestrator/hosting/temporary.py": (2, "a cluster that ends with its program"),
+    "orchestrator/hosting/temporary.py": (3, "a cluster that ends with its program, and its logs"),
     "raftcache/gateway/settings_file.py": (2, "the report of a running gateway"),
 }
 """How often a module writes a file in another way, and why a start does not depend on that."""

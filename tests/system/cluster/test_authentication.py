@@ -37,6 +37,7 @@ COMMANDS = """
     export keys.jsonl; delete k; import keys.jsonl; snapshot save backup
     bench --clients 2 --seconds 1
     transfer; link n1 n2 --delay 1ms; faults; isolate n1; partition n1|n2,n3; heal
+    disk n1 --delay 1ms; heal
     pause n1; resume; kill n2; stop n3; start; restart n3
     add; replace n4; remove n4; scale 3
 """
