@@ -28,6 +28,7 @@ _RESERVED: Final = 128
 """This part of the limit is not shared out."""
 _SHARE_MIN: Final = 2
 _USUAL_LIMIT: Final = 1_024
+_SAMPLES: Final = 32
 
 
 def drivers_max() -> int:
@@ -45,26 +46,32 @@ def have_room() -> bool:
 
 
 def are_plenty() -> bool:
-    """Return whether a transport may have more than two connections."""
-    return are_free(min(descriptor_limit() or 0, _USUAL_LIMIT) * 2 // 3)
+    """Return whether a transport may have more than two connections.
+
+    Every thread asks this during a failover, when counting hundreds of descriptors would delay all
+    calls. A sample is enough, because the system always assigns the lowest unused descriptor.
+    """
+    count = min(descriptor_limit() or 0, _USUAL_LIMIT) * 2 // 3
+    return are_free(count, step=max(1, count // _SAMPLES))
 
 
-def are_free(count: int) -> bool:
+def are_free(count: int, step: int = 1) -> bool:
     """Return whether this many file descriptors are unused.
 
     This opens none, and does not release the interpreter's lock, so that other threads of the
-    program do not take them meanwhile.
+    program do not take them meanwhile. With ``step``, the result is an estimate: a block of that
+    many descriptors counts as unused if its lowest descriptor is unused.
     """
     limit = descriptor_limit()
     if limit is None:
         return True
-    for number in reversed(range(limit)):
+    for number in range(limit - step, -1, -step):
         try:
             os.get_inheritable(number)
         except OSError as error:
             raise_if_interruption(error)
-            count -= 1
-            if count == 0:
+            count -= step
+            if count <= 0:
                 return True
     return False
 

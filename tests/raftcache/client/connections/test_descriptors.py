@@ -38,7 +38,7 @@ def test_any_number_of_free_descriptors(kind, moment):
 @pytest.mark.slow
 def test_reconnection_names_the_cause_and_succeeds_later(kind, store, node, monkeypatch):
     with connected(kind, node) as client:
-        monkeypatch.setattr(descriptors, "are_free", lambda _count: False)
+        monkeypatch.setattr(descriptors, "are_free", lambda _count, **_: False)
         store.trouble = lambda _node, _request: node.disconnect() or True
         with pytest.raises(Unreachable, match=r"too many open files.*ulimit -n"):
             client.get("k", timeout=1)
@@ -56,3 +56,27 @@ def test_clients_share_the_threads_of_libzmq_until_the_last_one_is_closed(node):
         with connected("async", node):
             assert threads() <= before
         assert first.get("k") is None
+
+
+@pytest.mark.parametrize(
+    ("limit", "used", "is_plenty"),
+    [
+        (256, 80, True),
+        (256, 87, False),
+        (1_024, 320, True),
+        (1_024, 343, False),
+        (10**6, 999, True),
+    ],
+)
+def test_a_failover_checks_only_a_sample_of_the_descriptors(limit, used, is_plenty, monkeypatch):
+    def get_inheritable(number):
+        checked.append(number)
+        if number >= used:
+            raise OSError
+
+    checked = []
+    monkeypatch.setattr(descriptors, "descriptor_limit", lambda: limit)
+    monkeypatch.setattr(descriptors.os, "get_inheritable", get_inheritable)
+
+    assert descriptors.are_plenty() == is_plenty
+    assert len(checked) < 64

@@ -50,7 +50,7 @@ def await_waiters(client, count):
 )
 def test_size_follows_the_limit(shared, monkeypatch, limit, each, size):
     monkeypatch.setattr(descriptors, "descriptor_limit", lambda: limit)
-    monkeypatch.setattr(descriptors, "are_free", lambda _count: True)
+    monkeypatch.setattr(descriptors, "are_free", lambda _count, **_: True)
     monkeypatch.setattr(descriptors, "DESCRIPTORS_PER_CONNECTION", each)
     occupy(shared, size)
     with pytest.raises(Unreachable, match=r"nothing was sent.*ulimit -n"):
@@ -111,7 +111,9 @@ def test_cached_call_keeps_its_timeout_in_a_busy_pool(shared, monkeypatch, state
 
 def test_watch_needs_only_its_own_descriptors(shared, monkeypatch):
     shared.get("k")
-    monkeypatch.setattr(descriptors, "are_free", lambda count: count <= descriptors.FOR_CONTEXT)
+    monkeypatch.setattr(
+        descriptors, "are_free", lambda count, **_: count <= descriptors.FOR_CONTEXT
+    )
     with shared.watch("k") as watch:
         shared.set("k", "v")
         assert watch.next(BOUND_S).value == b"v"
