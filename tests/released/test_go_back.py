@@ -56,3 +56,17 @@ def test_a_backup_of_nodes_of_the_last_release_has_no_deleted_data_and_restores_
             assert cache.get("password") == b"new"
     finally:
         new.end()
+
+
+def test_a_release_with_the_same_format_continues_without_a_restore(tmp_path):
+    check_out("0.8.0", tmp_path)
+    old = Shell(tmp_path, YAML, root=tmp_path)
+    new = Shell(tmp_path, (tmp_path / "cluster.yaml").read_text())
+    try:
+        for starts, shell in enumerate((old, new, old), start=1):
+            shell.document("up")
+            with Client.local(tmp_path, timeout=BOUND_S) as cache:
+                assert cache.incr("starts") == starts
+            shell.document("down")
+    finally:
+        new.end()
