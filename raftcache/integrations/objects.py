@@ -32,10 +32,13 @@ class Serializer(Protocol):
     """Converts objects to bytes and back."""
 
     def dumps(self, value: Any, /) -> bytes | str | int | None:
-        """Return what is stored for an object, or None if it can't be stored."""
+        """Serialize an object. Return None if it cannot be serialized.
+
+        A result of type ``str`` or ``int`` is stored as UTF-8 text, so ``loads`` always gets bytes.
+        """
 
     def loads(self, data: bytes, /) -> Any:
-        """Return the object."""
+        """Deserialize stored bytes. If this raises an exception, the read is a cache miss."""
 
 
 class _Pickle:

@@ -63,10 +63,15 @@ class LeaseLost(RaftCacheError):  # noqa: N818 - as the errors of the wire: the 
 
 
 class Held(NotCopyable):
-    """The lease on an acquired lock, semaphore permit or leadership."""
+    """A lease: the right to hold a lock, a semaphore permit or the leadership of an election.
+
+    The client renews the lease in the background, as part of its session. Checking a lease sends no
+    request.
+    """
 
     def __init__(self, name: str, fence: Fence, session: Session) -> None:
         self.name = name
+        """The name of the lock, semaphore or election."""
         self.fence = fence
         """The fencing token. Writes that pass it as ``fence=`` fail once the lease is lost."""
         self.session = session
@@ -110,7 +115,10 @@ class Held(NotCopyable):
 
     @property
     def remaining(self) -> float:
-        """For how many seconds the lease certainly lasts, even if no renewal succeeds."""
+        """The seconds until the lease can expire, if no further renewal succeeds.
+
+        It is 0 once the lease is lost or released.
+        """
         self._notice()
         return self._remaining()
 
@@ -121,12 +129,19 @@ class Held(NotCopyable):
 
     @property
     def at_risk(self) -> bool:
-        """Whether the lease could end soon: no renewal has succeeded for two thirds of its TTL."""
+        """Whether the lease could expire soon, or is already lost or released.
+
+        A lease could expire soon if no renewal has succeeded for two thirds of the session's TTL.
+        """
         return self._notice() is not State.CONNECTED
 
     @property
     def lost(self) -> bool:
-        """Whether the lease was released or may have expired, or its key was deleted."""
+        """Whether the holder can no longer rely on the lease.
+
+        This is True after a release, and as soon as the session may have expired. If another client
+        deletes the lease's key, this becomes True at the next renewal of the session.
+        """
         return self._notice() is State.LOST
 
     def check(self) -> None:
@@ -169,9 +184,9 @@ class Contenders(msgspec.Struct, frozen=True):
     """The holders and waiters of a lock, semaphore or election, in the order of their requests."""
 
     holders: list[bytes]
-    """The ``identifier`` or ``candidate`` of each client that holds a lease."""
+    """The ``identifier`` of each holder. In an election, it is the ``candidate``."""
     waiters: list[bytes]
-    """The ``identifier`` or ``candidate`` of each client that waits."""
+    """The ``identifier`` of each waiter. In an election, it is the ``candidate``."""
 
 
 class Limits:

@@ -54,7 +54,10 @@ class NearCacheStats(msgspec.Struct, frozen=True):
     evictions: int
     """Entries that were removed to stay within the limits."""
     resets: int
-    """How often all entries were removed, because the watch had missed changes."""
+    """How often the near cache has emptied itself, because it could not tell which keys changed.
+
+    This happens if it falls too far behind the cluster, or if a new cluster replaces the old one.
+    """
 
 
 class Entry(msgspec.Struct, gc=False, eq=False):

@@ -30,7 +30,10 @@ class Record(msgspec.Struct, Generic[V], frozen=True):
     ttl: float | None = None
     """The remaining time to live in seconds when the key was read. None: the key has no TTL."""
     session: int = 0
-    """The ID of the session with which the key is deleted. 0: the key is not bound to a session."""
+    """The ID of the session that the key is bound to, or 0 if the key is not bound.
+
+    A bound key is deleted when its session ends.
+    """
 
 
 class Written(msgspec.Struct, frozen=True):
@@ -56,10 +59,15 @@ class Item(msgspec.Struct, Generic[V], frozen=True):
     ttl: float | None = None
     """The remaining time to live in seconds when the key was read. None: the key has no TTL."""
     session: int = 0
-    """The ID of the session with which the key is deleted. 0: the key is not bound to a session."""
+    """The ID of the session that the key is bound to, or 0 if the key is not bound.
+
+    A bound key is deleted when its session ends.
+    """
     type: str = "string"
-    """``string``, or the type of a Redis collection, which is listed only with ``keys_only``:
-    ``list``, ``hash``, ``set``, ``zset`` or ``stream``."""
+    """The type of the value: ``string``, ``list``, ``hash``, ``set``, ``zset`` or ``stream``.
+
+    All types except ``string`` are Redis collections, which are listed only with ``keys_only``.
+    """
     length: int | None = None
     """The number of elements of a collection."""
     size: int | None = None
@@ -177,7 +185,7 @@ class Set(msgspec.Struct, frozen=True):
     """The key is deleted when the session of the client ends."""
     fence: Fence | None = None
     keep_ttl: bool = False
-    """An existing key keeps its TTL, and stays sliding or bound."""
+    """An existing key keeps its TTL, and also its ``sliding`` and ``bind`` settings."""
 
     def fields(self, codec: Codec[Any]) -> maps.Operation:
         """Return the fields of the request."""
