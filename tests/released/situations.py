@@ -92,6 +92,7 @@ lock job -- true; lock job -- false; lock job -- no-such-command
 snapshot save kept; snapshot save kept; snapshot save kept --force --from n1; snapshot restore kept
 snapshot inspect kept; snapshot save backups --keep 1
 logs -n 1; logs supervisord gateway -n 1
+disk n1 --delay 1ms; disk n9 --full
 heal; link n1 n2 --drop 0.1; faults; status; heal n1; link n9 n2 --drop 0.1
 partition 'leader|followers'; heal; isolate one-follower --in --for 1ms; wait
 transfer; transfer leader; wait
