@@ -26,7 +26,7 @@ FAILOVER = {
     "after_ms": "null | number",
 }
 DEPENDS_ON_SPEED = {
-    **dict.fromkeys(("kill", "stop", "pause", "isolate", "partition", "link"), FAILOVER),
+    **dict.fromkeys(("kill", "stop", "pause", "isolate", "partition", "link", "disk"), FAILOVER),
     "heal": {"leader": "null | text", "term": "null | number"},
     "chaos": {
         "shortfall": "null | text",
