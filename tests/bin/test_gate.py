@@ -13,7 +13,6 @@ import pytest
 
 from bin import gate
 from tests.support.changes import Changes, GitError
-from tests.support.durations import times_to_record
 from tests.support.paths import ROOT
 from tests.support.users import is_root
 from tests.support.waiting import BOUND_S
@@ -363,20 +362,3 @@ def test_the_default_run_has_the_tests_that_import_a_changed_module(run_gate):
     _, added = run_gate([], Changes("main", [PurePosixPath("tests/support/changes.py")]))
 
     assert "tests/bin/test_gate.py" in added
-
-
-def test_durations_are_recorded_under_the_names_by_which_tests_are_ordered():
-    reported = {
-        "tests/a.py::long[user@host]": 9,
-        "tests/a.py::short": 1,
-        "tests/b.py::long@tests/b.py": 5,
-        "tests/b.py::first@tests/b.py": 4,
-        "tests/b.py::second@tests/b.py": 3,
-        "tests/c.py::short@tests/c.py": 4,
-    }
-
-    assert times_to_record(reported) == {
-        "tests/a.py::long[user@host]": 9,
-        "tests/b.py::long": 5,
-        "tests/b.py": 7,
-    }

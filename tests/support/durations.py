@@ -36,7 +36,7 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker(pytest.mark.xdist_group(group))
     recorded = json.loads(RECORDED.read_text())
     seconds = Counter(
-        {name: time for name, time in recorded.items() if "::" not in name}  # short tests
+        {name: time for name, time in recorded.items() if "::" not in name}  # whole files
     )
     for item, group in groups.items():
         seconds[group] += recorded.get(item.nodeid, 0)
@@ -87,22 +87,6 @@ class Report:
             for name, seconds in rows:
                 terminalreporter.line(f"{seconds:7.1f} s  {name}")
         if config.getoption("record_durations"):
-            RECORDED.write_text(json.dumps(times_to_record(self._tests), indent=0) + "\n")
-
-
-def times_to_record(tests):
-    """Return the seconds of each long test, and for each group the sum of its short tests.
-
-    xdist reports a test of a group as ``TEST@GROUP``. The order is decided before that, so the
-    recorded names must not have this suffix.
-    """
-    seconds = Counter()
-    for name, time in tests.items():
-        test, separator, group = name.rpartition("@tests/")
-        if not separator:
-            seconds[name] += time
-        else:
-            seconds[test if time >= RECORDED_SECONDS_MIN else f"tests/{group}"] += time
-    return {
-        name: round(time) for name, time in sorted(seconds.items()) if time >= RECORDED_SECONDS_MIN
-    }
+            tests = sorted(self._tests.items())
+            long = {name: round(time) for name, time in tests if time >= RECORDED_SECONDS_MIN}
+            RECORDED.write_text(json.dumps(long, indent=0) + "\n")
