@@ -37,6 +37,15 @@ def contents(folder):
     return [path.read_bytes() for path in folder.iterdir()]
 
 
+@pytest.fixture
+def _default_sigterm():
+    """Other tests of this process may have installed a handler, which would be left as it is."""
+    previous = signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    yield
+    signal.signal(signal.SIGTERM, previous)
+
+
+@pytest.mark.usefixtures("_default_sigterm")
 def test_others_can_read_a_file_neither_while_it_is_written_nor_afterwards(tmp_path, target):
     with open_private(target) as file:
         file.write(b"new")
