@@ -24,6 +24,7 @@ from raftcache.gateway.redis.commands.error_replies import is_unavailable, reply
 from raftcache.gateway.redis.monitoring.command_stats import CommandStats
 from raftcache.gateway.redis.resp.replies import ReplyError, unavailable
 
+from . import pipelined_locks
 from .large_runs import LargeRun
 from .messages import SMALL_CALLS, Escalated, Script
 from .scheduler import Scheduler
@@ -59,12 +60,14 @@ class Attempts:
         """
         quorum = self._backend.quorum
         outcomes: list[ScriptOutcome] = [unavailable(TOO_LATE)]
+        transactions: list[ScriptTransaction] = []
 
         async def attempt() -> None:
             if quorum.defers(context):
                 raise unavailable(TOO_LATE)
             began = monotonic()
-            first, outcomes[:] = await self._until_decided(make)
+            transactions[:], outcomes[:] = await self._until_decided(make)
+            first = transactions[0]
             if context.callers:
                 self._note_reply(first, outcomes[0])
             was_slow = first.has_timed_out and not quorum.has_failed_since(began)
@@ -76,6 +79,7 @@ class Attempts:
 
         with contextlib.suppress(ReplyError):  # The outcomes of the last attempt are more precise.
             await quorum.retry(attempt, context, writes=True)
+        await pipelined_locks.repeat_expired(self._backend, transactions, outcomes, context)
         return outcomes
 
     def _note_reply(self, transaction: ScriptTransaction, outcome: ScriptOutcome) -> None:
@@ -85,8 +89,8 @@ class Attempts:
 
     async def _until_decided(
         self, make: NewTransactions
-    ) -> tuple[ScriptTransaction, list[ScriptOutcome]]:
-        """Return the first transaction of the last attempt, and the outcomes."""
+    ) -> tuple[list[ScriptTransaction], list[ScriptOutcome]]:
+        """Return the transactions of the last attempt, and the outcomes that it has given."""
         began, waits = monotonic(), 0
         refusal = None
         while True:
@@ -98,7 +102,7 @@ class Attempts:
                 await self.scheduler.run(first)
             if (detour := first.detour) is None:
                 done = takewhile(has_outcome, transactions)
-                return first, [transaction.outcome.result() for transaction in done]
+                return transactions, [transaction.outcome.result() for transaction in done]
             is_starving = (
                 waits >= WAITS_MAX and monotonic() - began > first.context.deadline.seconds
             )
@@ -107,14 +111,14 @@ class Attempts:
             try:
                 if isinstance(detour, Escalated):
                     large = LargeRun(self._backend, self._new_responder, first)
-                    return first, [await large.run(detour)]
+                    return transactions, [await large.run(detour)]
                 waits += 1
                 await self._backend.wait_until_writable(detour.writes, first.context)
             except ReplyError as error:
-                return first, [error.detached()]
+                return transactions, [error.detached()]
             except RequestError as error:
                 if not isinstance(error, NO_TRANSACTIONS) or error.applied != "no":
-                    return first, [reply_of(error, writes=first.rights.may_write)]
+                    return transactions, [reply_of(error, writes=first.rights.may_write)]
                 refusal = error
 
 

@@ -7,9 +7,10 @@ from raftcache.errors import Conflict, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
-from raftcache.gateway.redis.commands.plans import Plan, guarded, ok
+from raftcache.gateway.redis.commands.plans import Plan, Results, guarded
 from raftcache.gateway.redis.resp.replies import OK, Reply, Status
 
+from . import pipelined_locks
 from .barrier import WriteBarrier
 from .messages import Finished, Script, restore_actions
 from .transactions import ScriptTransaction
@@ -52,7 +53,13 @@ async def commit_group(
         context = CommandContext.shared([member.context for member in group])
         context.waits = context.waits.without_blocking_others()
     conditions = changes.conditions + changes.ranges
-    return await _send(backend, first.conditions, conditions, changes.writes, barrier, context)
+
+    def note_results(results: Results) -> Reply:
+        pipelined_locks.note_revisions(group, changes.writes, results)
+        return OK
+
+    commit = Plan(changes.writes, note_results)
+    return await _send(backend, first.conditions, conditions, commit, barrier, context)
 
 
 def _note_workers(
@@ -75,16 +82,17 @@ async def _send(
     backend: Backend,
     watches: list[Condition],
     conditions: list[Condition],
-    writes: list[Operation],
+    commit: Plan,
     barrier: WriteBarrier,
     context: CommandContext,
 ) -> Reply:
+    writes = commit.operations
     if not watches and barrier.number is None and (write := _as_one_set(conditions, writes)):
         [result] = await backend.execute([write], context)
         if result["ok"] or result["error"] == Conflict.code:
-            return OK if result["ok"] else CONFLICT
+            return commit.reply([result]) if result["ok"] else CONFLICT
         raise error_of(result)
-    plan = guarded(conditions, Plan(writes, ok), CONFLICT)
+    plan = guarded(conditions, commit, CONFLICT)
     if watches:
         plan = guarded(watches, plan, None)
     if barrier.number is not None and writes:  # The barrier may be blocking the write queue.

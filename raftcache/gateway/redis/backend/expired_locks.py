@@ -8,13 +8,14 @@ from collections.abc import Iterator
 from time import monotonic
 from typing import Final
 
-from raftcache.client.raw import Operation
+from raftcache.client.raw import Condition, Operation
 from raftcache.errors import RequestError
-from raftcache.gateway.redis.backend.backend import Backend
-from raftcache.gateway.redis.backend.batches import failure_of
-from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.effects import keys_of, prefixes_of
 from raftcache.gateway.redis.commands.plans import Plan, Results, condition
+
+from .backend import Backend
+from .batches import failure_of
+from .context import CommandContext
 
 LATE_SECONDS: Final = 1.0
 """Faster replies are not checked, because a very short time to live ends during any commit."""
@@ -26,9 +27,36 @@ async def repeat(
     """Acquire the expired locks among the plans of a request again, and replace their results."""
 
     async def update(plan: Plan, own: slice) -> None:
-        results[own] = await _current_results(backend, plan, results[own], context)
+        if new := await repeat_one(backend, plan, _created_at(results[own]), context):
+            results[own] = new
 
     await asyncio.gather(*(update(plan, own) for plan, own in _repeatable(plans, len(results))))
+
+
+async def repeat_one(
+    backend: Backend, plan: Plan, revision: int, context: CommandContext
+) -> Results | None:
+    """Acquire a lock again if the key that its plan has created at ``revision`` has expired.
+
+    Return the new results of the plan, or None if its first results still hold.
+    """
+    results = None
+    sent_at = context.started_at
+    while revision and monotonic() - sent_at >= plan.lock_ms / 1_000:
+        try:
+            if context.is_abandoned or await _exists(backend, plan, revision, context):
+                break
+        except RequestError as error:
+            return [failure_of(error) | {"applied": "yes"}] * len(plan.operations)
+        sent_at = monotonic()
+        try:
+            results = await backend.execute(plan.operations, context)
+        except RequestError as error:
+            return [failure_of(error)] * len(plan.operations)
+        if not backend.quorum.has_failed_since(sent_at):  # A slow cluster must not cause a loop.
+            break
+        revision = _created_at(results)
+    return results
 
 
 def _repeatable(plans: list[Plan], end: int) -> Iterator[tuple[Plan, slice]]:
@@ -50,27 +78,6 @@ def _repeatable(plans: list[Plan], end: int) -> Iterator[tuple[Plan, slice]]:
         end = start
 
 
-async def _current_results(
-    backend: Backend, plan: Plan, results: Results, context: CommandContext
-) -> Results:
-    """Return the results of a lock's plan, after repeating it if the lock has expired."""
-    sent_at = context.started_at
-    while (revision := _created_at(results)) and monotonic() - sent_at >= plan.lock_ms / 1_000:
-        try:
-            if context.is_abandoned or await _exists(backend, plan, revision, context):
-                break
-        except RequestError as error:
-            return [failure_of(error) | {"applied": "yes"}] * len(results)
-        sent_at = monotonic()
-        try:
-            results = await backend.execute(plan.operations, context)
-        except RequestError as error:
-            return [failure_of(error)] * len(results)
-        if not backend.quorum.has_failed_since(sent_at):  # A slow cluster must not cause a loop.
-            break
-    return results
-
-
 def _created_at(results: Results) -> int:
     """Return the revision at which ``SET NX`` has created its key, or 0 if it has not."""
     group = results[-1]
@@ -78,7 +85,13 @@ def _created_at(results: Results) -> int:
 
 
 async def _exists(backend: Backend, plan: Plan, revision: int, context: CommandContext) -> bool:
-    """Return whether the key that a plan has created still exists, as after a short outage."""
-    is_same = condition(next(keys_of(plan.operations)), "create_rev", revision)
-    check: Operation = {"op": "group", "compare": [is_same], "do": []}
+    """Return whether the key that a plan has created still exists, as after a short outage.
+
+    The key can be older than ``revision``: if a script has deleted it just before, their shared
+    commit only overwrites it.
+    """
+    key = next(keys_of(plan.operations))
+    is_not_newer: Condition = {"key": key, "field": "create_rev", "cmp": "<", "to": revision + 1}
+    conditions = [condition(key, "exists", True), is_not_newer]
+    check: Operation = {"op": "group", "compare": conditions, "do": []}
     return (await backend.request(check, context))["succeeded"]
