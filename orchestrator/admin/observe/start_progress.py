@@ -84,7 +84,7 @@ class StartProgress:
             return
         self._next_update = time.monotonic() + UPDATE_SECONDS
         lines = []
-        for node in map(view.node, names):
+        for node in (node for node in view.nodes if node.name in names):
             step = self._step_of(node, view)
             farthest = self._farthest.setdefault(node.name, {})
             if step.done > farthest.get(step.name, 0):

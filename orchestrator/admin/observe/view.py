@@ -59,7 +59,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     state: str
     """``ready``, ``behind`` or ``removed`` if the node answers; otherwise the state of its
-    process."""
+    process, such as ``starting``, ``paused``, ``killed``, ``stopped``, ``crashed`` or ``down``."""
     role: str | None
     """Such as ``leader``, ``follower`` or ``learner``; None if the node does not answer."""
     term: int | None
@@ -122,8 +122,16 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     """The rules in the file of faults, for nodes that do not answer."""
 
     def node(self, name: str) -> NodeView:
-        """Return the state of one node."""
-        return next(node for node in self.nodes if node.name == name)
+        """Return the state of one node.
+
+        Raises:
+            UsageError: The cluster has no node with this name.
+        """
+        for node in self.nodes:
+            if node.name == name:
+                return node
+        names = ", ".join(node.name for node in self.nodes)
+        raise UsageError(f"no node is called {name!r}", hint=f"the nodes are {names}")
 
     @property
     def ready(self) -> bool:

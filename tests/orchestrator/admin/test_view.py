@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from orchestrator.errors import UsageError
 from orchestrator.hosting import access
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.paths import Paths
@@ -148,3 +149,12 @@ def test_nodes_that_protect_fewer_keys_than_another_node_have_an_alarm(settings,
     assert "".join(name for name, _ in view.alarms) == alarmed
     assert all(alarm.startswith("never_evict_differs: ") for _, alarm in view.alarms)
     assert view.health == ("degraded" if alarmed else "ok")
+
+
+def test_an_unknown_node_is_an_error_that_does_not_end_an_iteration():
+    view = view_of(node("n1"), node("n2"))
+
+    with pytest.raises(UsageError, match="no node is called 'n9'") as caught:
+        list(map(view.node, ["n1", "n9", "n2"]))
+
+    assert caught.value.hint == "the nodes are n1, n2"
