@@ -192,7 +192,10 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
     ) -> AsyncLock:
         """Return the :class:`AsyncLock` with this name, for an ``async with`` block.
 
-        ``timeout`` limits the wait for the lock. The lock does not expire while this client lives.
+        ``timeout`` limits the wait for the lock.
+
+        The client renews the lock in the background. If it can't reach the cluster for
+        ``session_ttl`` seconds, the lock is lost, so pass ``held.fence`` to your writes.
         """
         return AsyncLock(
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier

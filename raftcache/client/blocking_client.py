@@ -58,7 +58,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
     write only once. If the reply is lost, the outcome is unknown.
 
     Every method raises a :class:`raftcache.errors.DefiniteError` if the operation had no effect and
-    never will, and a :class:`raftcache.errors.IndefiniteError` if a write may have taken effect.
+    never will, and an :class:`raftcache.errors.IndefiniteError` if a write may have taken effect.
 
     A background thread keeps the session alive until :meth:`close`. Threads can share a client.
     After a fork, the client also works in the child process, with connections and a session of its
@@ -206,7 +206,10 @@ class Client(Commands[V], ClientBase[V], Closeable):
     ) -> Lock:
         """Return the :class:`Lock` with this name, for a ``with`` block.
 
-        ``timeout`` limits the wait for the lock. The lock does not expire while this client lives.
+        ``timeout`` limits the wait for the lock.
+
+        The client renews the lock in the background. If it can't reach the cluster for
+        ``session_ttl`` seconds, the lock is lost, so pass ``held.fence`` to your writes.
         """
         return Lock(
             self, name, timeout=timeout, delay=delay, on_risk=on_risk, identifier=identifier

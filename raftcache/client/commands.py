@@ -648,7 +648,10 @@ class Commands(
     def ping(
         self, endpoint: str | None = None, *, timeout: Seconds | None = None
     ) -> Mapping[str, Any]:
-        """Return the protocol, build and cluster ID of the node at ``endpoint``, or of any node."""
+        """Return a node's ``protocol`` versions, its ``build``, and the name of its ``cluster``.
+
+        ``endpoint`` selects the node. By default, any node answers.
+        """
         return self._perform(specs.ask("ping", endpoint), timeout)
 
     def status(
@@ -663,9 +666,10 @@ class Commands(
     def hash(
         self, endpoint: str | None = None, *, at: int | None = None, timeout: Seconds | None = None
     ) -> Mapping[str, Any]:
-        """Return a hash of a node's state and the log index that it belongs to.
+        """Return the hash of a node's state as ``digest``, and the state's log index as ``at``.
 
-        All nodes have the same hash at the same index. ``at`` selects an earlier index.
+        All nodes have the same hash at the same index. The argument ``at`` selects an earlier
+        index.
         """
         spec = specs.ask("hash", endpoint, None if at is None else {"at": at})
         return self._perform(spec, timeout)

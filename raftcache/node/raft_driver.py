@@ -137,9 +137,10 @@ class RaftDriver:
         return data_bytes_of(ready.committed) >= LONG_BYTES
 
     def apply(self) -> None:
-        """Apply committed entries, then reply (steps 4 and 5).
+        """Apply committed entries, and answer the requests that have waited for them.
 
-        Entries for which no time is left come with the next ``Ready``. Reads wait for them.
+        If the turn runs out of time, the remaining entries come with the next ``Ready``. Reads wait
+        for these entries.
         """
         ready, self._ready = self._ready, None
         if ready is None:

@@ -131,7 +131,10 @@ class RequestBuilder(Generic[V]):
         return RequestSpec("get", fields, Kind.READ, read, None, not local)
 
     def write(self, operation: Operation, read: Callable[[maps.Result], T]) -> RequestSpec[T]:
-        """Build the request of an operation that changes a key."""
+        """Build the request of an operation that changes a key.
+
+        ``read`` converts the reply into the result that the caller gets.
+        """
         fields = operation.fields(self.codec)
         return RequestSpec(operation.op, fields, Kind.MUTATION, read, None, True)
 

@@ -56,7 +56,7 @@ def observe_processes(
 
 
 def compare_gateway(paths: Paths, request: Request, seen: Observed) -> None:
-    """Add the settings that the gateway would get, and whether it must restart for them."""
+    """Record in ``seen`` which settings the gateway would get, and whether it must restart."""
     state, spec = target_of(request, seen)
     seen.wanted_gateway = gateway.wanted_settings(paths, state, spec)
     if GATEWAY in seen.running and state.has_gateway:

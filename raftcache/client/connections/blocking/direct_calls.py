@@ -97,7 +97,10 @@ class Driver:
         self._closing = allocate_lock()
 
     def send(self, spec: RequestSpec[Any], deadline_ms: float) -> maps.Result | None:
-        """Send one call and return its successful reply. None: nothing was sent."""
+        """Send one request and return its reply, or raise its error.
+
+        Return None if this fast path can't be used now. Nothing was sent in that case.
+        """
         if self._is_active:  # a signal handler or a destructor calls in the middle of another call
             return None
         attempt = _Attempt()
