@@ -56,7 +56,8 @@ def move_obstacle(paths: Paths, state: ClusterState, *, is_copy: bool = False) -
     """Return what prevents a move, without reading any data; empty if nothing does.
 
     A node with a custom name or peer port normally prevents a move. With ``is_copy`` it does not,
-    because a copied cluster must give up all ports of its original anyway.
+    because a copied cluster must give up all ports of its original anyway. A copy may also lack
+    some folders, because it can't start at its old ports to replace them.
     """
     if state.change is not None or len(state.voters()) < len(state.nodes):
         return "a change of members is not finished"
@@ -66,6 +67,8 @@ def move_obstacle(paths: Paths, state: ClusterState, *, is_copy: bool = False) -
         folder = paths.data(node.name)
         if folder.is_symlink() or os.path.ismount(folder):
             return f"{from_here(folder)} is a link or a volume, which a move would lose"
+        if is_copy and not folder.exists():
+            continue
         is_own = cluster_id_in(folder / IDENTITY_NAME) == state.cluster_id
         if not is_own or is_still_damaged(paths.log(node.name), folder):
             return f"the folder of {node.name} is missing or damaged"
@@ -97,6 +100,7 @@ def move_cluster(
         _build_folders(paths, new, spec, found, notes)
         save(_kept(paths), load_existing(paths))
         for name in old.voters():
+            make_folder(paths.data(name))  # A copy may lack it.
             _move_folder(name, paths, _kept(paths))
             _move_folder(name, _staged(paths), paths)
         new.bootstrapped, new.folder = True, str(paths.state)
@@ -166,7 +170,8 @@ def _read_folders(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Sa
     found = salvage(directories, notes.say)
     damaged = [name for name, own in found.findings.items() if own.is_damaged or own.lacks_snapshot]
     members = {member.node_id for member in found.configuration.members}
-    if damaged and not (found.is_complete and _was_copied_in_use(paths)):
+    are_only_missing = not any(paths.data(name).exists() for name in damaged)
+    if damaged and not (found.is_complete and (are_only_missing or _was_copied_in_use(paths))):
         problem = f"the data of {', '.join(damaged)} is damaged"
     elif members != set(directories) or not found.is_complete:
         problem = "the members in the log differ from the nodes in this folder"

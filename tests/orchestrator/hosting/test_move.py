@@ -203,6 +203,26 @@ def test_one_damaged_folder_is_refused_unless_it_was_copied_in_use(paths, tmp_pa
     assert_moved(copy)
 
 
+def test_a_copy_may_lack_the_folders_of_a_minority(paths):
+    shutil.rmtree(paths.data("n3"))
+    assert move.move_obstacle(paths, load(paths), is_copy=True) == ""
+
+    run(paths)
+
+    assert_moved(paths)
+
+
+def test_a_copy_must_not_lack_the_folders_of_a_majority(paths):
+    for name in ("n2", "n3"):
+        shutil.rmtree(paths.data(name))
+    before = contents(paths)
+
+    with pytest.raises(move.DamagedFolder, match="n2, n3 is damaged"):
+        run(paths)
+
+    assert contents(paths) == before
+
+
 def test_a_member_without_a_folder_here_is_not_dropped(paths):
     state = load(paths)
     del state.nodes[0]
