@@ -10,6 +10,7 @@ import pytest
 import yaml
 
 from orchestrator import Cluster, UsageError
+from orchestrator.errors import Unfinished
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import settings_as_text
 from orchestrator.hosting.folder import node_settings
@@ -219,6 +220,32 @@ def test_a_node_that_refuses_an_edit_gets_its_settings_back(shell, monkeypatch):
 
         assert (code, "started again with the previous settings" in err) == (78, True), err
         assert (len(shell.status("ok")["differences"]), stored_limits(shell)) == (3, {1})
+
+
+def test_a_short_wait_does_not_undo_an_edit(shell):
+    shell.document("up")
+    shell.document("down")
+    edit(shell, **LIMIT)
+    cluster = cluster_of(shell)
+
+    with pytest.raises(Unfinished) as raised:
+        cluster.up(seconds=0.001)
+
+    assert "previous settings" not in raised.value.message
+    assert (stored_limits(shell), cluster.up().restarted) == ({2}, [])
+
+
+def test_added_and_replaced_nodes_start_with_an_edit_that_up_has_left_out(shell):
+    storage = {"durability": "memory"}  # so that `up` restarts no node
+    edit(shell, storage=storage)
+    shell.document("up")
+    edit(shell, storage=storage, **LIMIT)
+    shell.document("up")
+
+    shell.document("replace", "n2")
+    shell.document("add")
+
+    assert shell.document("up")["outdated"] == ["n1", "n3"]
 
 
 def test_an_edit_cures_a_cluster_in_which_no_leader_lasts(shell, monkeypatch):
