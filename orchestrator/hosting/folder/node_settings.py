@@ -4,8 +4,8 @@ A node's file has the settings with which that node has started, so that it can 
 crash. It gets edited settings only when a command starts or restarts it for them, except for the
 settings of the cache, which it follows while it runs.
 
-A node that joins a running cluster gets the settings that `up` has last accepted. Later edits of
-cluster.yaml do not reach it, because all nodes need the same timings.
+A node that joins a running cluster gets the settings of the other nodes, even if cluster.yaml has
+changed, because all nodes need the same timings.
 """
 
 import os
@@ -57,10 +57,10 @@ def with_cache_of(spec: Spec, old: SharedSettings) -> SharedSettings:
     return msgspec.structs.replace(old, **live)
 
 
-def extend_settings(paths: Paths, state: ClusterState) -> None:
+def extend_settings(paths: Paths, state: ClusterState, new: SharedSettings | None = None) -> None:
     """Write the present members into the file of every node.
 
-    A node without a file gets the settings of another node.
+    A node without a file gets the ``new`` settings; by default, the settings of another node.
 
     Raises:
         BadConfiguration: no existing file can be read.
@@ -70,7 +70,7 @@ def extend_settings(paths: Paths, state: ClusterState) -> None:
         raise BadConfiguration(
             f"{paths.run} has no settings of a node", hint=f"{PROGRAM} up   writes them again"
         )
-    _write_all(paths, state, kept, next(iter(kept.values())))
+    _write_all(paths, state, kept, new or next(iter(kept.values())))
 
 
 def outdated_settings(

@@ -36,7 +36,7 @@ from ...files import make_folder, sync_folder
 from ...progress import ProgressNotes
 from ...units import format_size
 from ..config.spec import PORT_BAND, Spec
-from ..folder.data_folders import cluster_id_in, delete_folder
+from ..folder.data_folders import cluster_id_in, delete_folder, files_below
 from ..folder.offline_export import ClusterData, open_snapshot, present_time_ms, replay
 from ..folder.paths import Paths
 from ..folder.state import NODE_NUMBERS, ClusterState, load_existing, load_if_intact, save
@@ -57,17 +57,19 @@ def move_obstacle(paths: Paths, state: ClusterState, *, is_copy: bool = False) -
 
     A node with a custom name or peer port normally prevents a move. With ``is_copy`` it does not,
     because a copied cluster must give up all ports of its original anyway. A copy may also lack
-    some folders, because it can't start at its old ports to replace them.
+    the folders of a minority, because it can't start at its old ports to replace them.
     """
     if state.change is not None or len(state.voters()) < len(state.nodes):
         return "a change of members is not finished"
     if state.restoring or paths.recovery_snapshot.exists():
         return "a restore or a recovery was interrupted, so some nodes have no data"
+    missing = _without_files(paths, state.voters()) if is_copy else []
+    may_be_missing = 2 * len(missing) < len(state.nodes)
     for node in state.nodes:
         folder = paths.data(node.name)
         if folder.is_symlink() or os.path.ismount(folder):
             return f"{from_here(folder)} is a link or a volume, which a move would lose"
-        if is_copy and not folder.exists():
+        if may_be_missing and node.name in missing:
             continue
         is_own = cluster_id_in(folder / IDENTITY_NAME) == state.cluster_id
         if not is_own or is_still_damaged(paths.log(node.name), folder):
@@ -170,7 +172,7 @@ def _read_folders(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Sa
     found = salvage(directories, notes.say)
     damaged = [name for name, own in found.findings.items() if own.is_damaged or own.lacks_snapshot]
     members = {member.node_id for member in found.configuration.members}
-    are_only_missing = not any(paths.data(name).exists() for name in damaged)
+    are_only_missing = damaged == _without_files(paths, damaged)
     if damaged and not (found.is_complete and (are_only_missing or _was_copied_in_use(paths))):
         problem = f"the data of {', '.join(damaged)} is damaged"
     elif members != set(directories) or not found.is_complete:
@@ -178,6 +180,12 @@ def _read_folders(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Sa
     else:
         return found
     raise DamagedFolder(problem)
+
+
+def _without_files(paths: Paths, names: list[str]) -> list[str]:
+    """Return the nodes whose folders are missing or empty. A link does not count as missing."""
+    folders = {name: paths.data(name) for name in names}
+    return [name for name, own in folders.items() if not (own.is_symlink() or files_below(own))]
 
 
 def _was_copied_in_use(paths: Paths) -> bool:

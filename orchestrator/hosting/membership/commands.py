@@ -13,6 +13,7 @@ from ...admin.membership.transfer import Transfer
 from ...admin.observe.view import ClusterView
 from ...errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
 from ..access import LocalAccess, observe_once, require_running
+from ..config.spec import Spec
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, load, load_existing, locked, save
 from .effects import MembershipEffects
@@ -33,6 +34,8 @@ class LocalOperation(Operation):
     def __init__(self, paths: Paths, state: ClusterState, notify: Notify) -> None:
         super().__init__(LocalAccess(paths), state, [node.name for node in state.nodes], notify)
         self.paths = paths
+        self.new_settings: Spec | None = None
+        """The settings of added nodes; None: the settings of the other nodes."""
         self.gone: set[str] = set()
         """Nodes that were removed when an interrupted operation was finished."""
         require_running(self.paths, self.view)
@@ -50,7 +53,7 @@ class LocalOperation(Operation):
 
     def executor(self) -> LocalExecutor:
         """Return an executor that returns once new nodes are voters."""
-        effects = MembershipEffects(self.paths, self.state)
+        effects = MembershipEffects(self.paths, self.state, self.new_settings)
         return LocalExecutor(self.state, effects, notify=self.notify)
 
     def remove(self, texts: Sequence[str], *, by_name: bool = False) -> None:

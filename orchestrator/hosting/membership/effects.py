@@ -12,9 +12,10 @@ from ...admin.observe.view import ClusterView
 from ...errors import BadConfiguration, Unfinished
 from ...progress import polling
 from ..access import LocalAccess, observe_once
+from ..config.spec import Spec
 from ..folder.data_folders import delete_folder, move_data
 from ..folder.fault_file import FaultFile, end_process_faults, follow_members
-from ..folder.node_settings import extend_settings, update_settings
+from ..folder.node_settings import extend_settings
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, save
 from ..guard import require_disposable
@@ -30,9 +31,10 @@ class MembershipEffects(MembershipRequests):
 
     _state: ClusterState
 
-    def __init__(self, paths: Paths, state: ClusterState) -> None:
+    def __init__(self, paths: Paths, state: ClusterState, new_settings: Spec | None = None) -> None:
         super().__init__(LocalAccess(paths), state)
         self._paths = paths
+        self._new_settings = new_settings
         self._supervisor = Supervisor(paths)
         self._failed: dict[str, StartFailure] = {}
 
@@ -50,8 +52,7 @@ class MembershipEffects(MembershipRequests):
         for name in names:
             self._state.node(name).wanted = UP
         self.save()
-        extend_settings(self._paths, self._state)
-        update_settings(self._paths, self._state, names)
+        extend_settings(self._paths, self._state, self._new_settings)
         self._supervisor.reload([node.name for node in self._state.nodes])
         for name in names:
             self._supervisor.start_program(name)

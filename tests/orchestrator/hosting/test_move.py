@@ -203,8 +203,12 @@ def test_one_damaged_folder_is_refused_unless_it_was_copied_in_use(paths, tmp_pa
     assert_moved(copy)
 
 
-def test_a_copy_may_lack_the_folders_of_a_minority(paths):
-    shutil.rmtree(paths.data("n3"))
+@pytest.mark.parametrize("was_interrupted", [False, True])
+def test_a_copy_may_lack_the_folders_of_a_minority(paths, was_interrupted):
+    shutil.rmtree(paths.data("n1"))
+    if was_interrupted:
+        interrupt_exchange(paths)
+        move.repair_move(paths, print)
     assert move.move_obstacle(paths, load(paths), is_copy=True) == ""
 
     run(paths)
@@ -217,6 +221,7 @@ def test_a_copy_must_not_lack_the_folders_of_a_majority(paths):
         shutil.rmtree(paths.data(name))
     before = contents(paths)
 
+    assert "n2 is missing" in move.move_obstacle(paths, load(paths), is_copy=True)
     with pytest.raises(move.DamagedFolder, match="n2, n3 is damaged"):
         run(paths)
 
