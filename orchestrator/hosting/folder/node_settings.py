@@ -4,8 +4,8 @@ A node's file has the settings with which that node has started, so that it can 
 crash. It gets edited settings only when a command starts or restarts it for them, except for the
 settings of the cache, which it follows while it runs.
 
-A node that joins a running cluster gets the settings of the other nodes, even if cluster.yaml has
-changed, because all nodes need the same timings.
+A node that joins a running cluster gets the settings that `up` has last accepted. It keeps the
+timings of the other nodes, unless `up` is about to restart them with new timings.
 """
 
 import os
@@ -87,6 +87,22 @@ def update_settings(paths: Paths, state: ClusterState, names: list[str]) -> None
     if accepted := settings_of(state.settings):
         for name in outdated_settings(paths, state, names):
             _write(paths, state, state.node(name), accepted)
+
+
+def update_joining_settings(paths: Paths, state: ClusterState, names: list[str]) -> None:
+    """Like :func:`update_settings`, but keep the heartbeat and the election timeouts of the files.
+
+    A joining node with shorter timeouts than the others would keep starting elections.
+    """
+    if accepted := settings_of(state.settings):
+        for name, old in outdated_settings(paths, state, names).items():
+            settings = msgspec.structs.replace(
+                accepted,
+                heartbeat_ms=old.heartbeat_ms,
+                election_timeout_min_ms=old.election_timeout_min_ms,
+                election_timeout_max_ms=old.election_timeout_max_ms,
+            )
+            _write(paths, state, state.node(name), settings)
 
 
 def stored_settings(paths: Paths, name: str) -> SharedSettings | None:

@@ -35,7 +35,7 @@ class LocalOperation(Operation):
         super().__init__(LocalAccess(paths), state, [node.name for node in state.nodes], notify)
         self.paths = paths
         self.new_settings: Spec | None = None
-        """The settings of added nodes; None: the settings of the other nodes."""
+        """The settings of added nodes; None: the accepted settings, with the timings in force."""
         self.gone: set[str] = set()
         """Nodes that were removed when an interrupted operation was finished."""
         require_running(self.paths, self.view)

@@ -15,7 +15,7 @@ from ..access import LocalAccess, observe_once
 from ..config.spec import Spec
 from ..folder.data_folders import delete_folder, move_data
 from ..folder.fault_file import FaultFile, end_process_faults, follow_members
-from ..folder.node_settings import extend_settings
+from ..folder.node_settings import extend_settings, update_joining_settings
 from ..folder.paths import Paths
 from ..folder.state import ClusterState, save
 from ..guard import require_disposable
@@ -53,6 +53,7 @@ class MembershipEffects(MembershipRequests):
             self._state.node(name).wanted = UP
         self.save()
         extend_settings(self._paths, self._state, self._new_settings)
+        update_joining_settings(self._paths, self._state, names)
         self._supervisor.reload([node.name for node in self._state.nodes])
         for name in names:
             self._supervisor.start_program(name)

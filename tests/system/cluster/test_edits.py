@@ -6,6 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import msgspec
 import pytest
 import yaml
 
@@ -246,6 +247,18 @@ def test_added_and_replaced_nodes_start_with_an_edit_that_up_has_left_out(shell)
     shell.document("add")
 
     assert shell.document("up")["outdated"] == ["n1", "n3"]
+
+
+def test_added_nodes_keep_the_timings_of_the_running_nodes(shell):
+    edit(shell, nodes=1)
+    shell.document("up")
+    edit(shell, nodes=1, raft={"heartbeat": "1s", "election_timeout": "3s-5s"}, **LIMIT)
+    shell.document("up")
+
+    shell.document("add")
+
+    n1, n2 = (node_settings.stored_settings(cluster_of(shell).paths, name) for name in ("n1", "n2"))
+    assert n2 == msgspec.structs.replace(n1, value_bytes=2 << 20) != n1
 
 
 def test_an_edit_cures_a_cluster_in_which_no_leader_lasts(shell, monkeypatch):
