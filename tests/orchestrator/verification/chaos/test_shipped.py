@@ -15,6 +15,7 @@ from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
 
+LONGEST = {"damaged-disks", "every-node-in-turn", "redis-jobs", "storm", "work-queue"}
 FAULT_MS = 400
 """Longer than the election timeout."""
 NAMED_AS_IN_THE_MIX = {"get", "set", "incr", "delete", "expire", "delete_range", "txn", *EDITS}
@@ -50,13 +51,13 @@ def _steps_wait_for_the_cluster(monkeypatch, run):
     monkeypatch.setattr(targets, "_LOOK_SECONDS", 5)
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        pytest.param(name, marks=[pytest.mark.feature("chaos")] * name.startswith("leader-killed"))
-        for name in shipped()
-    ],
-)
+def case_of(name):
+    if name.startswith("leader-killed"):
+        return pytest.param(name, marks=pytest.mark.feature("chaos"))
+    return pytest.param(name, marks=pytest.mark.release if name in LONGEST else ())
+
+
+@pytest.mark.parametrize("name", [case_of(name) for name in shipped()])
 def test_scenario_injects_its_faults_and_passes(run, name):
     scenario = shortened(read_scenario(SHIPPED / f"{name}.yaml"))
     if scenario.load.redis_jobs_bytes:
