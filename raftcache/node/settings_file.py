@@ -12,6 +12,7 @@ import msgspec
 
 from raftcache.common.build import running_build
 from raftcache.errors import RaftCacheError
+from raftcache.raft.election_timeout import BACKOFF_MS_MAX
 from raftcache.raft.types import RaftOptions
 from raftcache.settings import (
     LIVE_SETTINGS,
@@ -176,6 +177,7 @@ def options_of(settings: SharedSettings, *, slow_motion: bool = False) -> RaftOp
         heartbeat_ticks=max(1, settings.heartbeat_ms // tick_ms),
         election_ticks_min=election_ticks_min,
         election_ticks_max=settings.election_timeout_max_ms // tick_ms,
+        backoff_ticks_max=BACKOFF_MS_MAX // tick_ms,
         vote_delay_ticks=(election_ticks_min + 1) // 2 if slow_motion else 0,
     )
 

@@ -78,6 +78,9 @@ class RaftOptions:
         election_ticks_max: the longest election timeout. A leader steps down if no majority has
             answered for this long.
             The spread should be several message delays, or votes split again and again (§5.2).
+        backoff_ticks_max: how far failed elections can lengthen ``election_ticks_max``. Too small:
+            slow disks or links prevent every election. Too large: after their repair, the next
+            election begins late.
         vote_delay_ticks: how long a granted vote waits before it is sent, so that people can watch
             an election. It must arrive before the candidate's timeout.
         append_bytes_max: bytes of entries in one AppendEntries; one entry always fits.
@@ -90,6 +93,7 @@ class RaftOptions:
     heartbeat_ticks: int = 5
     election_ticks_min: int = 15
     election_ticks_max: int = 30
+    backoff_ticks_max: int = 500
     vote_delay_ticks: int = 0
     append_bytes_max: int = 1024 * 1024
     inflight_messages_max: int = 128
