@@ -15,7 +15,6 @@ from .scripts import run_benchmark
 
 pytestmark = [
     pytest.mark.processes,
-    pytest.mark.release,
     pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this copy has no commits"),
 ]
 

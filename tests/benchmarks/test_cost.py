@@ -13,7 +13,6 @@ pytestmark = needs_linux
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_the_same_work_has_the_same_count_and_timers_count_when_the_clock_advances():
     program("strace", "system")
 

@@ -8,7 +8,6 @@ from .scripts import run_benchmark
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_reads_and_acknowledgements_are_compared_with_set():
     program("redis-server", "system")
 

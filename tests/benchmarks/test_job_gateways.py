@@ -8,7 +8,7 @@ from tests.support.redis_gateway import require_program
 
 from .scripts import run_benchmark
 
-pytestmark = [pytest.mark.processes, pytest.mark.release]
+pytestmark = pytest.mark.processes
 
 
 def test_workers_at_three_gateways_run_the_jobs_of_one_queue_without_an_error():

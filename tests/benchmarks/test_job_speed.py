@@ -9,7 +9,7 @@ from tests.system.jobs.systems import command_of
 
 from .scripts import run_benchmark
 
-pytestmark = [pytest.mark.processes, pytest.mark.release]
+pytestmark = pytest.mark.processes
 
 
 def test_the_table_has_the_rates_and_the_log_entries_per_job():

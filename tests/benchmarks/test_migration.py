@@ -8,7 +8,6 @@ from .scripts import run_benchmark
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_import_is_compared_with_a_pipeline():
     program("redis-server", "system")
     options = "--keys", "300", "--rounds", "1", "--only", "hashes", "--ttl", "--job-database"

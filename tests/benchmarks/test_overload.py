@@ -8,7 +8,6 @@ from .scripts import run_benchmark
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_both_kinds_of_clients_are_measured_before_and_after_an_overload(tmp_path):
     quick = ("--clients", "2", "--seconds", "0.05", "--steady-seconds", "0.05")
     overload = ("--overload-clients", "5", "--overload-seconds", "0.05")

@@ -10,7 +10,7 @@ from benchmarks.cli import COMMANDS
 
 from .scripts import BENCHMARKS, run_benchmark
 
-pytestmark = [pytest.mark.processes, pytest.mark.release]
+pytestmark = pytest.mark.processes
 
 
 def compare(folder, *arguments):

@@ -6,7 +6,6 @@ from .scripts import run_benchmark
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_repeated_claims_cause_a_snapshot_and_three_starts_are_measured():
     done = run_benchmark("scale", "replay", "--only", "claims", "--seconds", "0.1")
 

@@ -8,7 +8,6 @@ CACHE = ("--ttl", "--large", "--eviction", "allkeys-lfu")
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_each_kind_of_restart_is_measured():
     done = run_benchmark("restart", "--keys", "2000", "--snapshot-wal", "256KiB", *CACHE)
 

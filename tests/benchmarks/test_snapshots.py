@@ -10,7 +10,6 @@ from .scripts import run_benchmark
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_each_step_is_compared_with_redis_or_an_idle_cluster():
     program("redis-server", "system")
 
@@ -23,7 +22,6 @@ def test_each_step_is_compared_with_redis_or_an_idle_cluster():
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_the_peak_memory_of_each_phase_is_compared_with_redis():
     program("redis-server", "system")
 

@@ -10,7 +10,6 @@ from .scripts import run_benchmark
 
 
 @pytest.mark.processes
-@pytest.mark.release
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this copy has no commits")
 def test_workers_in_two_processes_are_compared_with_a_commit():
     quick = ("--seconds", "0.3", "--rounds", "1", "--workers", "9")

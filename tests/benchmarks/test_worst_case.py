@@ -8,7 +8,6 @@ from .scripts import run_benchmark
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_the_longest_iteration_and_the_elections_are_reported():
     # A busy host may cause an election, whatever the requests are.
     done = run_benchmark("worst_case", "--size", "50", "--only", "incr_float", code=(0, 1))
@@ -22,7 +21,6 @@ def test_the_longest_iteration_and_the_elections_are_reported():
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_the_longest_turn_is_reported_for_each_state_of_the_cache():
     states = ["allkeys-lfu", "jobs"]
     arguments = ["--size", "50", "--only", "request redis_transaction", "--cache", *states]
@@ -32,7 +30,6 @@ def test_the_longest_turn_is_reported_for_each_state_of_the_cache():
 
 
 @pytest.mark.processes
-@pytest.mark.release
 def test_the_longest_wait_and_the_peak_memory_of_a_transaction_are_reported():
     title = "MULTI: 20,000 messages"
     done = run_benchmark("worst_case", "--size", "2600", "--only", title, code=(0, 1))

@@ -45,13 +45,10 @@ def test_a_bug_does_not_affect_the_next_run(server):
     assert server.run_tests(unrelated, f"tests/{TESTS[name]}") == ""
 
 
-def case_of(bug):
-    marks = [] if bug.area in {"raft", "storage"} else [pytest.mark.release]
-    return pytest.param(bug.name, id=bug.name.replace(" ", "_"), marks=marks)
-
-
 @pytest.mark.processes
-@pytest.mark.parametrize("name", [case_of(bug) for bug in BUGS])
+@pytest.mark.parametrize(
+    "name", [bug.name for bug in BUGS], ids=lambda name: name.replace(" ", "_")
+)
 def test_bug_is_noticed_by_its_test(server, name):
     failed = server.run_tests(bug_named(name), f"tests/{TESTS[name]}")
 

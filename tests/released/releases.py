@@ -32,11 +32,6 @@ RELEASES = list(COMMITS)
 """Oldest first."""
 SUPPORTED_RELEASES = RELEASES[RELEASES.index("0.3.0") :]
 """The releases whose running nodes work with the current code."""
-SUPPORTED_CASES = [
-    pytest.param(release, marks=pytest.mark.release if release in SUPPORTED_RELEASES[1:-2] else ())
-    for release in SUPPORTED_RELEASES
-]
-"""The same as parameters. CI runs only the nodes of the oldest and the two newest releases."""
 UNSUPPORTED_RELEASES = [release for release in RELEASES if release not in SUPPORTED_RELEASES]
 PACKAGES = ("raftcache", "orchestrator")
 COMPILED = Path(sys.prefix) / "releases"

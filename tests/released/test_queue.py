@@ -13,7 +13,7 @@ from tests.support.memory_node import MemoryNode
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S
 
-from .releases import SUPPORTED_CASES, check_out
+from .releases import SUPPORTED_RELEASES, check_out
 
 pytestmark = pytest.mark.processes
 
@@ -65,7 +65,7 @@ def test_released_worker_counts_the_same_and_leaves_no_keys(tmp_path):
         assert (job.value, job.attempt) == ("old", 2)
 
 
-@pytest.mark.parametrize("release", SUPPORTED_CASES)
+@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_jobs_are_postponed_in_the_full_cache_of_a_release(release, tmp_path):
     check_out(release, tmp_path)
     shell = Shell(tmp_path, SMALL_CLUSTER, root=tmp_path)

@@ -16,7 +16,7 @@ from tests.support.redis_gateway import RedisGateway, Wire
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S
 
-from .releases import PACKAGES, SUPPORTED_CASES, SUPPORTED_RELEASES, UNSUPPORTED_RELEASES, check_out
+from .releases import PACKAGES, SUPPORTED_RELEASES, UNSUPPORTED_RELEASES, check_out
 from .situations import succeed
 
 pytestmark = pytest.mark.processes
@@ -65,7 +65,7 @@ def pids_without_gateway(shell):
     return {name: pid for name, pid in shell.pids().items() if "gateway" not in name}
 
 
-@pytest.mark.parametrize("release", SUPPORTED_CASES)
+@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
     before = pids_without_gateway(shell)
 
@@ -97,7 +97,7 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
         PortReservation("127.0.0.1", shell.remembered()["base_port"]).close()
 
 
-@pytest.mark.parametrize("release", SUPPORTED_CASES)
+@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_released_cluster_supports_node_and_membership_commands(shell):
     succeed(
         *("kill leader", "start", "stop one-follower", "start", "restart n1"),

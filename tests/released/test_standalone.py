@@ -13,7 +13,7 @@ from tests.support.standalone_nodes import hosts
 from tests.support.waiting import wait_until
 
 from .releases import (
-    SUPPORTED_CASES,
+    SUPPORTED_RELEASES,
     check_out,
     recorded,
     releases_with,
@@ -81,7 +81,7 @@ def test_tokens_keep_their_roles(stored):
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("release", SUPPORTED_CASES)
+@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_nodes_have_the_same_data_at_each_step_of_a_rolling_upgrade(release, hosts, tmp_path):
     source = tmp_path / "source"
     check_out(release, source)

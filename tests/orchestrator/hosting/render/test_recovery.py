@@ -178,7 +178,6 @@ def site(request, tmp_path, source):
             host.kill()
 
 
-@pytest.mark.release
 def test_the_data_of_the_last_disk_survives_a_restart_after_each_step(site):
     *lost, survivor = site.hosts
     for host in lost:
@@ -190,7 +189,6 @@ def test_the_data_of_the_last_disk_survives_a_restart_after_each_step(site):
     site.check_recovered()
 
 
-@pytest.mark.release
 def test_a_backup_is_restored_despite_a_restart_after_each_step(site):
     site.save_backup()
 

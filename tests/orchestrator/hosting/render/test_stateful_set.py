@@ -214,7 +214,6 @@ def test_scaling_by_several_pods_keeps_the_majority_also_while_one_is_down(demo)
     assert demo.count_write() == 3
 
 
-@pytest.mark.release
 def test_an_update_of_a_released_file_waits_for_a_pod_that_is_down(demo):
     new = rendered(CHANGED)
     demo.apply(STORAGE.sub(STORAGE.search(new)[0], ROLLING_UPDATE))
@@ -239,7 +238,6 @@ def test_an_update_of_a_released_file_waits_for_a_pod_that_is_down(demo):
     assert demo.count_write() == 3
 
 
-@pytest.mark.release
 def test_a_broken_image_with_larger_volumes_stops_one_pod_and_can_be_undone(demo):
     demo.apply(ROLLING_UPDATE)
     demo.wait_for(3)
@@ -284,7 +282,6 @@ def rendered_by_release(release, text, folder):
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout
 
 
-@pytest.mark.release
 def test_gateways_start_with_the_first_apply_and_survive_scaling_in_both_directions(demo):
     demo.apply(rendered(f"{GATEWAYS}nodes: 1"))
     done = demo.kubectl("rollout", "status", "deployment/demo-gateway", "--timeout=3m")
@@ -304,7 +301,6 @@ def test_gateways_start_with_the_first_apply_and_survive_scaling_in_both_directi
     assert len(demo.kubelet.gateway_starts) == 2
 
 
-@pytest.mark.release
 def test_an_upgrade_of_a_released_file_replaces_the_gateways_last(demo, tmp_path):
     released = rendered_by_release("0.4.0", GATEWAYS, tmp_path)
     demo.kubelet.sources["raftcache:0.4.0"] = tmp_path
@@ -332,7 +328,6 @@ def test_an_upgrade_of_a_released_file_replaces_the_gateways_last(demo, tmp_path
     assert "publishNotReady" not in demo.kubectl("get", "service/demo-jobs", "-o", "json").stdout
 
 
-@pytest.mark.release
 def test_a_gateway_that_can_not_start_gets_no_connections_and_replaces_no_gateway(demo):
     good = rendered(f"{GATEWAYS}nodes: 1")
     demo.apply(good)
@@ -399,14 +394,12 @@ def recovery(request, demo):
     return Recovery(demo, request.param)
 
 
-@pytest.mark.release
 def test_a_recovery_survives_a_restart_of_the_containers_after_each_step(recovery):
     recovery.follow(recovery.restoring)
 
     recovery.observer.check_recovered()
 
 
-@pytest.mark.release
 def test_recovered_data_survives_a_restart_after_each_step_of_the_cleanup(demo, recovery):
     for line in recovery.restoring:
         demo.type(line)
@@ -418,7 +411,6 @@ def test_recovered_data_survives_a_restart_after_each_step_of_the_cleanup(demo, 
     assert {path.name for name in THREE for path in demo.kubelet.volume(name).iterdir()} == {"node"}
 
 
-@pytest.mark.release
 def test_going_back_restores_the_data_and_replaces_the_nodes_and_the_gateways(demo):
     folder = demo.kubelet.volume("demo-0").parent
     old = folder / "old"

@@ -15,7 +15,6 @@ from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = pytest.mark.processes
 
-LONGEST = {"damaged-disks", "every-node-in-turn", "redis-jobs", "storm", "work-queue"}
 FAULT_MS = 400
 """Longer than the election timeout."""
 NAMED_AS_IN_THE_MIX = {"get", "set", "incr", "delete", "expire", "delete_range", "txn", *EDITS}
@@ -54,7 +53,7 @@ def _steps_wait_for_the_cluster(monkeypatch, run):
 def case_of(name):
     if name.startswith("leader-killed"):
         return pytest.param(name, marks=pytest.mark.feature("chaos"))
-    return pytest.param(name, marks=pytest.mark.release if name in LONGEST else ())
+    return name
 
 
 @pytest.mark.parametrize("name", [case_of(name) for name in shipped()])

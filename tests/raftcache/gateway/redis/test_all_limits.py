@@ -161,7 +161,6 @@ def compare(servers, setup, command, run):
 
 @pytest.mark.processes
 @pytest.mark.parametrize("name", NAMES)
-@pytest.mark.release
 def test_a_command_at_a_limit_equals_redis_or_changes_nothing(servers, name):
     kind, words = CASES[name]
     uses_data = not {"key", "keys"}.isdisjoint(words) or kind == "strings"
