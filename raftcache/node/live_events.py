@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from raftcache.common.text.names import in_order, name_of
+from raftcache.raft.election_timeout import backed_off, backoff_factor
 from raftcache.raft.state import RaftState
 
 from .admin import rules_in_force
@@ -94,7 +95,8 @@ def _state_fields(node: NodeContext) -> dict[str, Any]:
             name_of(peer): progress.match_index for peer, progress in sorted(state.progress.items())
         },
         "election_ms": state.election_ticks * node.tick_ms,
-        "election_timeout_ms": state.election_timeout_ticks * node.tick_ms,
+        "election_timeout_ms": backed_off(state, state.election_timeout_ticks) * node.tick_ms,
+        "backoff": backoff_factor(state),
         "faults": rules_in_force(node),
         "disk_fault": node.disk_fault(),
     }

@@ -44,3 +44,9 @@ def backed_off(state: RaftState, ticks: int) -> int:
         return ticks
     doublings = min(failed, limit.bit_length())  # Elections can fail for weeks.
     return min(ticks << doublings, ticks * limit // longest)
+
+
+def backoff_factor(state: RaftState) -> float:
+    """Return how many times as long as configured the timeouts are, for users."""
+    longest = state.options.election_ticks_max
+    return round(backed_off(state, longest) / longest, 1)

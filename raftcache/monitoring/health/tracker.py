@@ -285,8 +285,9 @@ class HealthTracker:
             return False  # Only its state tells the role and the leader of a node.
         was_silent = kind == "state" and at_ms > node.silent_ms
         if kind == "state":
-            # A node with a long election timeout also has long ticks.
-            node.silent_ms = at_ms + max(SILENT_MS, event.get("election_timeout_ms", 0) / 2)
+            # A node that is configured with a long election timeout also has long ticks.
+            configured_ms = event.get("election_timeout_ms", 0) / event.get("backoff", 1)
+            node.silent_ms = at_ms + max(SILENT_MS, configured_ms / 2)
         return self._cluster.add(event) or was_silent
 
     def _has_heard_all(self, at_ms: float) -> bool:

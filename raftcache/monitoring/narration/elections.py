@@ -41,6 +41,8 @@ class Election(msgspec.Struct, frozen=True, kw_only=True):
     """The last known leader before."""
     reason: str
     """Why the winner started the election, as it reported."""
+    backoff: float = 1
+    """The factor by which failed elections had lengthened the winner's timeout."""
     votes: list[str]
     late: list[str] = []
     """Nodes whose votes were not part of the majority."""
@@ -117,6 +119,7 @@ class Elections:
             term=int(event.get("term") or 0),
             before=self.leader,
             reason=str(event.get("reason") or ""),
+            backoff=event.get("backoff", 1),
             votes=votes,
             late=in_order(late),
             refusals={
@@ -145,6 +148,11 @@ def explain(election: Election, nodes: Sequence[str] = ()) -> list[str]:
     took_ms = election.won_ms - election.began_ms
     took = f", elected in {took_ms:.0f} ms" if took_ms >= 1 else ""
     lines = [f"{leader} leads in term {election.term}{took}", f"why: {_why(election)}"]
+    if election.backoff > 1:
+        lines.append(
+            f"earlier terms had passed without a working leader, so {leader}'s election timeout "
+            f"had grown to {election.backoff:g} times the configured length"
+        )
     lines += _votes(election)
     if election.votes and len(nodes) == 1:
         lines.append("it needs no vote but its own")

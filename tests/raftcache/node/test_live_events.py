@@ -5,7 +5,7 @@ from typing import Any
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.live_events import LiveEvents, LiveTopic
 from raftcache.node.scheduler import Task
-from tests.support.simulated_nodes import elected, fill
+from tests.support.simulated_nodes import elected, fill, pause_disk, resume_disk
 
 
 class Audience:
@@ -65,6 +65,23 @@ def test_the_state_shows_the_end_of_the_log_and_how_far_it_is_replicated() -> No
     assert state["term_starts"][-1] == noop
     assert state["match"] == dict.fromkeys(others, state["last_index"])
     assert {event["node"] for event in audience.of("status")} == set(cluster.names)
+
+
+def test_the_state_has_the_election_timeout_that_is_in_force() -> None:
+    cluster, leader, (stalled, candidate) = elected()
+    audience = Audience(cluster)
+    pause_disk(cluster, stalled)  # It grants pre-votes, but can't store a vote.
+    cluster.kill(leader)
+    cluster.run_ms(15_000)
+    during = [event for event in audience.of("state") if event["node"] == candidate]
+    resume_disk(cluster, stalled)
+    cluster.run_ms(15_000)
+
+    assert sorted({state["backoff"] for state in during}) == [1, 2, 4, 8, 16, 16.7]
+    assert all(state["election_ms"] < state["election_timeout_ms"] for state in during)
+    assert 2_500 <= during[-1]["election_timeout_ms"] <= 5_000
+    assert audience.of("state")[-1]["backoff"] == 1
+    assert audience.of("state")[-1]["election_timeout_ms"] <= 300
 
 
 def test_without_an_audience_nothing_is_sampled() -> None:

@@ -1,6 +1,7 @@
 /* The sentence below the picture, which says what the cluster is doing. */
 
 import { describeDuration } from "./feed.js";
+import { elapsed } from "./format.js";
 import { lastUntil } from "./search.js";
 
 const NEWS_MS = 20000;
@@ -10,6 +11,11 @@ const WITHOUT_LEADER = {
 };
 
 export function captionOf(view, recording) {
+  const grown = view.nodes.filter((node) => node.isUp && node.backoff > 1);
+  if (view.verdict === "no leader" && grown.length) {
+    const longest = elapsed(Math.max(...grown.map((node) => node.election_timeout_ms)));
+    return `Writes wait for a leader. Elections have failed, so the timers have grown, up to ${longest}, to give slow votes more time.`;
+  }
   if (!view.leader) return WITHOUT_LEADER[view.verdict] ?? "";
   const last = lastUntil(recording.feed.filter((event) => event.kind === "election"), view.t);
   if (last?.node === view.leader.id && last.before && view.t < last.t_ms + NEWS_MS) {

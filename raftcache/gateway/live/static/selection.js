@@ -112,7 +112,7 @@ function legend() {
     element("ul", {}, node("leads", "leader", "It accepts the writes."), node("", "follower", "It keeps a copy."),
       node("pre_candidate", "asks for pre-votes"), node("candidate", "candidate", "It asks for votes."),
       node("warn", "not ready", "It is cut off, behind or without a leader."), node("off bad", "down or paused"),
-      node("", "election timer", "The time left until it asks for pre-votes.", "timer")),
+      node("", "election timer", "The time left until it asks for pre-votes. It grows while elections fail.", "timer")),
     element("ul", {}, message("heartbeat", "heartbeat"), message("entries", "log entries"), message("stored", "follower's answer"),
       message("pre-vote", "pre-vote request"), message("pre-answer", "pre-vote answer"), message("vote", "vote request"), message("answer", "vote answer")),
     element("p", { class: "hint" }, "Pre-vote: a node first asks whether it could win. Only then does it become a candidate."),

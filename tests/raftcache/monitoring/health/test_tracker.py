@@ -84,6 +84,15 @@ def test_a_node_that_publishes_nothing_is_unknown_until_it_does(is_local, state)
     assert [one["nodes"][2]["state"] for one in found] == ["ready", state, "ready"]
 
 
+@pytest.mark.parametrize(("backoff", "state"), [(1, "ready"), (16, "silent")])
+def test_only_a_configured_election_timeout_allows_a_longer_silence(backoff, state):
+    heard = [{**one, "election_timeout_ms": 4_800, "backoff": backoff} for one in reports(10)]
+
+    found = derived("health", members(0, "unknown"), *heard, members(SILENT_MS + 11, "unknown"))
+
+    assert found[-1]["nodes"][2]["state"] == state
+
+
 def test_a_process_that_runs_again_is_starting_until_it_reports():
     events = [members(0, n3="ended"), *reports(10, "n1", "n2"), members(20), *reports(30, "n3")]
 

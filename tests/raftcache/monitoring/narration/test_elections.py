@@ -39,6 +39,13 @@ def test_election_is_explained_with_its_cause_and_every_vote() -> None:
     ]
 
 
+def test_election_after_failed_elections_says_why_the_timeout_had_grown() -> None:
+    assert explain(settled(*FAILOVER[:-1], {**FAILOVER[-1], "backoff": 8.0}))[2] == (
+        "earlier terms had passed without a working leader, so n3's election timeout had grown to "
+        "8 times the configured length"
+    )
+
+
 def test_vote_refusal_is_explained_with_its_reason() -> None:
     refused = event(104, "n4", "vote_refused", candidate="n3", reason="log ends at 5@1, behind 6@1")
 
