@@ -104,14 +104,14 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     mode = parser.add_mutually_exclusive_group()
     for name, text in (
         ("all", "all tests; tests/install.sh installs the programs that some of them need"),
-        ("remaining", "only the tests that plain bin/test leaves out, unless marked `release`"),
+        ("remaining", "only the tests that plain bin/test leaves out"),
         ("full", "all tests, with 50 times as many seeds and examples"),
     ):
         mode.add_argument(f"--{name}", action="store_const", dest="mode", const=name, help=text)
     mode.add_argument(
         "--quick", action="store_const", dest="mode", const="default", help="the same as no option"
     )
-    parser.set_defaults(mode="default")
+    parser.set_defaults(mode="default", flags=[])
     mode.add_argument(
         "--completeness",
         action="store_true",
@@ -136,14 +136,21 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
         metavar="SEED",
         help="run the tests in a random order; the same number gives the same order",
     )
+    parser.add_argument(
+        "--turn",
+        metavar="COMMIT",
+        help="with --remaining: of the slow cases, run only those that CI runs for this full hash",
+    )
     for option, text in (
         ("--no-skips", "let skipped tests fail, as in CI"),
-        ("--record-durations", "write tests/durations.json, so that long tests start first"),
+        ("--record-durations", "update tests/durations.json with the times of this run"),
     ):
         parser.add_argument(option, action="append_const", dest="flags", const=option, help=text)
     options, for_pytest = parser.parse_known_args(arguments)
-    if "--record-durations" in (options.flags or ()) and (options.mode != "all" or for_pytest):
-        parser.error("--record-durations replaces the times of all tests: use it only with --all")
+    if "--record-durations" in options.flags and options.mode == "full":
+        parser.error("--record-durations needs the usual number of seeds: use --all, not --full")
+    if options.turn is not None and options.mode != "remaining":
+        parser.error("--turn chooses among the remaining tests: use it with --remaining")
     if options.completeness:
         for_pytest = ["-q", "--tb=short", *select_marked("completeness"), *for_pytest]
     return options, [argument for argument in for_pytest if argument != "--"]
@@ -219,14 +226,17 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str], mirrors: list
     # ended a worker to the next one, so workers are not restarted.
     parallel = ["-n", str(mode.workers), "--dist", "loadgroup", "--no-loadscope-reorder"]
     selected = for_pytest or ["-q", *parallel, "--max-worker-restart=0"]
-    arguments = [*selected, *(options.flags or ()), *(f"--mirror={file}" for file in mirrors)]
+    arguments = [*selected, *options.flags, *(f"--mirror={file}" for file in mirrors)]
     if mode.selection != "all":
         arguments.append(f"--selection={mode.selection}")
+    if options.turn is not None:
+        arguments.append(f"--turn={options.turn}")
     if options.shuffle is not None:
         arguments.append(f"--shuffle={options.shuffle}")
     if options.mode == "full":
         arguments += ["--timeout=3600", "-o", "faulthandler_timeout=3900"]
-    effort = "usual" if mirrors else mode.effort  # A change is tested as thoroughly as in CI.
+    # A change is tested, and a time is recorded, with as many seeds as in CI.
+    effort = "usual" if mirrors or "--record-durations" in options.flags else mode.effort
     environment = {"RAFTCACHE_TEST_EFFORT": effort, **os.environ}
     # Otherwise each worker would compile all tests again in each run.
     environment.pop("PYTHONDONTWRITEBYTECODE", None)

@@ -18,6 +18,7 @@ pytest_plugins = [
     "tests.support.selection",
     "tests.support.shuffle",
     "tests.support.skips",
+    "tests.support.turns",
 ]
 
 # The time of an example only tells how busy the host is.

@@ -91,6 +91,7 @@ def test_released():
 PASSING_STEPS = {
     "tests/install.sh": "",
     "fakes/python3": "",
+    "fakes/git": "echo abc",
     "bin/docs": "",
     ".ci/without-root": 'exec "$@"',
     ".venv/bin/mypy": "",
@@ -201,6 +202,26 @@ def test_only_the_default_run_says_that_it_left_out_tests(run_gate, arguments):
     assert ("left out" in out) == (not arguments)
 
 
+def test_pytest_gets_the_turn(run_gate):
+    run_gate(["--remaining", "--turn", "abc"], Changes("main", []))
+
+    assert "--turn=abc" in gate.call.call_args[0][0]
+
+
+def test_times_are_recorded_with_the_usual_seeds(run_gate, monkeypatch):
+    monkeypatch.delenv("RAFTCACHE_TEST_EFFORT", raising=False)
+
+    run_gate(["--record-durations"], Changes("main", []))
+
+    assert gate.call.call_args.kwargs["environment"]["RAFTCACHE_TEST_EFFORT"] == "usual"
+
+
+@pytest.mark.parametrize("arguments", ["--turn a", "--all --turn a", "--full --record-durations"])
+def test_options_that_contradict_the_mode_are_refused(arguments):
+    with pytest.raises(SystemExit):
+        gate.parse(arguments.split())
+
+
 def test_quick_is_an_alias_of_the_default_run():
     assert gate.parse(["--quick"]) == gate.parse([])
 
@@ -258,7 +279,7 @@ def test_a_shared_fixture_keeps_its_ports_until_its_last_test_has_ended(tmp_path
     assert "3 passed" in done.stdout
 
 
-def run_ci(folder, fakes):
+def run_ci(folder, fakes, *arguments):
     """Run .ci/run with fake programs, given as shell code; return its result and their calls."""
     for name in (".ci/run", "tests/install.sh", "bin/constraints.txt"):
         (folder / name).parent.mkdir(parents=True)
@@ -276,7 +297,7 @@ def run_ci(folder, fakes):
         "RAFTCACHE_TEST_RETRY_SECONDS": "0",
     }
     done = subprocess.run(
-        [shutil.which("bash"), folder / ".ci/run"],
+        [shutil.which("bash"), folder / ".ci/run", *arguments],
         env=environment,
         capture_output=True,
         text=True,
@@ -295,19 +316,31 @@ def test_ci_fails_before_the_tests_if_an_installation_fails_three_times(tmp_path
     assert [call.removeprefix("apt-get ") for call in calls] == ["--help", *["update -qq"] * 3]
 
 
-@pytest.mark.parametrize("step", ["tests/install.sh", "fakes/python3"])
-def test_ci_fails_before_the_tests_if_a_concurrent_step_fails(tmp_path, step):
-    done, calls = run_ci(tmp_path / "clone", PASSING_STEPS | {step: '[ "$1" = system ] || exit 7'})
+@pytest.mark.parametrize(
+    ("program", "arguments"),
+    [
+        ("tests/install.sh", "''"),
+        ("fakes/python3", "*"),
+        ("bin/docs", "build"),
+        *((".venv/bin/mypy", arguments) for arguments in ("''", "*darwin*", "*win32*")),
+    ],
+)
+def test_ci_fails_before_the_tests_if_a_concurrent_step_fails(tmp_path, program, arguments):
+    failing = {program: f'case "$*" in {arguments}) exit 7; esac'}
+
+    done, calls = run_ci(tmp_path / "clone", PASSING_STEPS | failing)
 
     assert done.returncode == 7
+    assert done.stderr.count(".ci/run: FAILED: ") == 1
     assert not any("--no-skips" in call for call in calls)
 
 
-def test_ci_runs_only_the_command_of_the_readme_without_root(tmp_path):
-    _, calls = run_ci(tmp_path / "clone", PASSING_STEPS)
+@pytest.mark.parametrize("arguments", [[], ["--record-durations"]])
+def test_ci_runs_only_the_command_of_the_readme_without_root(tmp_path, arguments):
+    _, calls = run_ci(tmp_path / "clone", PASSING_STEPS, *arguments)
 
-    options = "--ignore-changes --no-skips"
-    assert calls[-3:] == [f"bin/test {options}", options, f"--remaining {options}"]
+    options = " ".join(["--ignore-changes", "--no-skips", *arguments])
+    assert calls[-3:] == [f"bin/test {options}", options, f"--remaining --turn abc {options}"]
 
 
 def test_the_first_run_of_ci_may_not_skip_a_test_that_needs_root(tmp_path):

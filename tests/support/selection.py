@@ -5,8 +5,7 @@
 out the tests that are marked with ``is_root``, whoever runs it.
 
 Every test belongs to exactly one of ``default`` and ``remaining``, provided that both runs have the
-same ``--mirror`` and the same number of seeds (tests/support/effort.py). The exception is that
-``remaining`` leaves out the tests that are marked ``release``.
+same ``--mirror`` and the same number of seeds (tests/support/effort.py).
 """
 
 import pytest
@@ -53,8 +52,7 @@ def select_default(items, config):
 
 
 def select_remaining(items, config):
-    in_ci = {item for item in items if not item.get_closest_marker("release")}
-    return in_ci - select_default(items, config)
+    return set(items) - select_default(items, config)
 
 
 def select_all(items, _config):
