@@ -25,13 +25,14 @@ def print_nodes(console: Console, view: ClusterView) -> None:
 
 def _row(node: NodeView, health: NodeHealth) -> list[str]:
     role = (health.role or "-").replace("_", "-")
+    colour = "yellow" if health.disk else _COLOURS.get(health.condition, "yellow")
     return [
         node.name,
         f"({ROLE_COLOURS.get(health.role or '', '')}){role}",
         _number(node.term),
         _number(node.commit),
         _number(node.applied),
-        f"({_COLOURS.get(health.condition, 'yellow')}){health.word}",
+        f"({colour}){health.word}",
         node.client.removeprefix("tcp://"),
         _number(node.pid),
         "-" if node.resident_bytes is None else format_size(node.resident_bytes),

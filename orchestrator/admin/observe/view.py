@@ -186,7 +186,9 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
             return msgspec.structs.replace(health, advice=(), next_command="")
         if gateway_problem and health.leader:
             problem = f"Redis and HTTP clients are not served: {gateway_problem}"
-            return msgspec.structs.replace(health, problems=(problem, *health.problems))
+            first = 1 if health.writes else 0  # What stops writes concerns all clients.
+            problems = (*health.problems[:first], problem, *health.problems[first:])
+            return msgspec.structs.replace(health, problems=problems)
         return health
 
     @property

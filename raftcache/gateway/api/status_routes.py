@@ -18,6 +18,13 @@ from raftcache.gateway.http import responses
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.responses import HttpError, error_of
 from raftcache.gateway.settings import NodeAddress
+from raftcache.monitoring.health.observations import (
+    UNREACHABLE,
+    Observation,
+    latest_leader,
+    state_of,
+)
+from raftcache.monitoring.health.verdict import assess
 from raftcache.monitoring.inspection.topics import backlog, groups
 from raftcache.status import Status
 
@@ -30,15 +37,22 @@ _READY_KEY = b"\0ready"
 
 
 async def cluster(context: Context, _: RouteCall) -> dict[str, Any]:
-    """Return the status of every node, as the node itself reports it."""
+    """Return the status of every node, as the node itself reports it, and what fails for users."""
     ordered = sorted(context.nodes, key=lambda node: natural_key(node.id))
-    nodes = await asyncio.gather(*(_node(context, node) for node in ordered))
+    answers = await asyncio.gather(*(_node(context, node) for node in ordered))
+    nodes = [fields for fields, _ in answers]
+    observed = [observation for _, observation in answers]
+    # Only the replies are known here, and not the states of the processes.
+    judged = assess(observed, latest_leader(observed, is_local=False), is_local=False)
     leaders = [node for node in nodes if node.get("role") == "leader"]
     leader = max(leaders, key=lambda node: node["term"], default=None)
     return {
         "cluster": context.cluster,
         "leader": leader and leader["id"],
         "term": leader and leader["term"],
+        "verdict": judged.verdict,
+        "problems": judged.problems,
+        "may_fail": judged.may_fail,
         "gateway_build": running_build(),
         "nodes": nodes,
     }
@@ -67,12 +81,13 @@ async def metrics(context: Context, _: RouteCall) -> Response:
     return responses.content(body, prometheus.CONTENT_TYPE)
 
 
-async def _node(context: Context, node: NodeAddress) -> Mapping[str, Any]:
+async def _node(context: Context, node: NodeAddress) -> tuple[Mapping[str, Any], Observation]:
     about: dict[str, Any] = {"id": node.id, "client": node.client}
     try:
         reply = await context.client.status(node.client, timeout=context.settings.ready_seconds)
     except RequestError as error:
-        return about | {"answers": False, "message": error.message}
+        about |= {"answers": False, "message": error.message}
+        return about, Observation(node.id, UNREACHABLE)
     status = Status.of(reply)
     context.cluster = context.cluster or status.cluster
     about |= {
@@ -88,7 +103,7 @@ async def _node(context: Context, node: NodeAddress) -> Mapping[str, Any]:
     }
     if status.snapshot_progress:
         about["snapshot_progress"] = msgspec.to_builtins(status.snapshot_progress)
-    return about
+    return about, Observation(node.id, state_of(status), status)
 
 
 async def health(_context: Context, _: RouteCall) -> Response:

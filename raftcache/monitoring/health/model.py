@@ -9,8 +9,12 @@ Verdict: TypeAlias = Literal["ok", "degraded", "no leader", "no quorum", "down",
 Condition: TypeAlias = Literal[
     "ready", "behind", "cut off", "starting", "paused", "down", "removed", "unknown"
 ]
+DiskCondition: TypeAlias = Literal["", "slow", "stalled", "full"]
+Writes: TypeAlias = Literal["", "wait", "refused"]
+TAKING_OVER: Final = "taking over"
+"""The label of a leader that has not committed an entry of its term yet."""
 APPLYING: Final = "applying log"
-"""The label of a leader that is not ready yet."""
+"""The label of any other leader that is not ready yet."""
 
 
 class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,11 +36,15 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
     """The injected faults between the node and its clients, in words; empty if there are none."""
     disk_fault: str = ""
     """The injected fault of its disk, in words; empty if there is none."""
+    disk: DiskCondition = ""
+    """What the node has noticed of its disk, whether the fault is real or injected."""
 
     @property
     def word(self) -> str:
         """The condition for a table, or a more exact word if there is one."""
-        if self.label in {"no leader", "joining", APPLYING}:
+        if self.disk in {"full", "stalled"} and self.condition in {"ready", "behind"}:
+            return f"disk {self.disk}"
+        if self.label in {"no leader", "joining", TAKING_OVER, APPLYING}:
             return self.label
         return self.state if self.condition in {"down", "unknown"} else self.condition
 
@@ -70,7 +78,10 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     """The leader, unless it can't reach a majority."""
     term: int | None
     may_fail: int | None
-    """Writes continue after the failure of this many further nodes, whichever they are."""
+    """Writes continue after the failure of this many further nodes, whichever they are.
+
+    It is also 0 if too few voters can store writes already.
+    """
     voters: int
     quorum: int
     joint: bool
@@ -81,6 +92,8 @@ class Health(msgspec.Struct, frozen=True, kw_only=True):
     """Risks in the use of the cluster, which do not change the verdict."""
     problems: tuple[str, ...] = ()
     """What fails for the users of the cluster, the worst problem first."""
+    writes: Writes = ""
+    """What happens to a write of new data; empty if nothing is known to stop it."""
     evictions: str = ""
     """The recent evictions in words. They are normal in a cache, so they are not a problem."""
     advice: tuple[str, ...] = ()

@@ -73,7 +73,7 @@ class Faults:
         largest = max(sides.values())
         if largest < QUORUM:
             lost = "behind" if largest == len(alive) else "cut off"
-            return Shown("no quorum", None, dict.fromkeys(alive, lost) | self.processes)
+            return Shown("no quorum", 0, dict.fromkeys(alive, lost) | self.processes)
         conditions = {one: "ready" if size == largest else "cut off" for one, size in sides.items()}
         verdict = "degraded" if self.processes or self.cuts else "ok"
         return Shown(verdict, largest - QUORUM, conditions | self.processes)
@@ -102,7 +102,8 @@ def of_text(text, verdict):
     rows = {name: word.replace("no leader", "behind") for name, word in rows.items()}
     conditions = {name: re.sub("killed|stopped", "down", word) for name, word in rows.items()}
     found = re.search(rf"^{verdict}(?:(n\d) leads in term)?", text, re.MULTILINE)
-    spare = re.search(r"^(?:(\d) nodes? may fail|one more failure would stop)", text, re.MULTILINE)
+    none = "one more failure would stop|requests are not served: too few"
+    spare = re.search(rf"^(?:(\d) nodes? may fail|{none})", text, re.MULTILINE)
     return Shown(found[1], spare and int(spare[1] or 0), conditions, found[2])
 
 
@@ -186,7 +187,9 @@ def await_agreement(observers, injector, expected):
     def status():
         shown = observers.status()
         assert shown._replace(leader=None) == expected
-        assert shown.conditions.get(shown.leader) == (None if shown.may_fail is None else "ready")
+        assert shown.conditions.get(shown.leader) == (
+            None if shown.verdict == "no quorum" else "ready"
+        )
         return shown
 
     def agrees(read):

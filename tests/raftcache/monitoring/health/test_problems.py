@@ -9,6 +9,7 @@ from raftcache.store.state.recent_evictions import RecentEvictions
 from .clusters import judged
 
 ALMOST_FULL = alarms.jobs_almost_full(80, "database 15")
+NO_ROOM = "no room for the next snapshot"
 
 
 @pytest.mark.parametrize(
@@ -28,7 +29,7 @@ ALMOST_FULL = alarms.jobs_almost_full(80, "database 15")
         ),
         (
             [alarms.DISK_SHORT],
-            ("writes of new data are refused: the disk has no room for the next snapshot",),
+            (f"writes of new data are refused: the disk of the leader n1 has {NO_ROOM}",),
         ),
         ([alarms.SOLE_VOTER], ("reads and writes wait for a second node",)),
     ],
@@ -41,14 +42,18 @@ def test_a_full_disk_refuses_writes_only_at_the_leader():
     full = {"alarms": [alarms.DISK_FULL]}
 
     assert judged(3, n2=full).problems == ()
-    assert judged(3, n1=full).problems[0].startswith("writes are refused: the disk is full")
+    assert judged(3, n1=full).problems == (
+        "writes are refused: the leader n1 lacks disk space or file descriptors",
+    )
     assert "would stop writes" not in judged(3, n1=full, n2=full, n3=full).summary
 
 
 def test_workers_are_not_blamed_without_a_quorum():
     health = judged(3, n2="killed", n3="killed")
 
-    assert health.headlines(["no worker"]) == ["requests are not served"]
+    assert health.headlines(["no worker"]) == [
+        "requests are not served: too few nodes can store writes (n2 and n3 are down)"
+    ]
 
 
 def test_evictions_are_shown_last_and_do_not_change_the_verdict():

@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.common.text.names import in_order
 from raftcache.monitoring.health.links import cuts_between
-from raftcache.monitoring.health.verdict import UNHEARD_MS
+from raftcache.monitoring.health.writes import UNHEARD_MS
 
 from .clusters import conditions, judged, names
 
@@ -167,7 +167,10 @@ def test_any_nodes_of_the_stated_number_may_fail_whatever_is_cut(count):
 
         assert (health.verdict == "no quorum") == (not can_elect(everyone, cuts, quorum))
         assert in_order(name for one in health.groups for name in one.nodes) == everyone
-        if health.may_fail is not None:
+        assert bool(health.problems) == (health.verdict == "no quorum")
+        if health.verdict == "no quorum":
+            assert health.may_fail == 0
+        elif health.may_fail is not None:
             for alive in itertools.combinations(everyone, count - health.may_fail):
                 assert can_elect(alive, cuts, quorum)
 
