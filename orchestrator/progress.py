@@ -38,16 +38,17 @@ class Deadline:
     def __init__(self, seconds: float | None, idle_seconds: float) -> None:
         self._is_fixed = seconds is not None
         self.seconds = idle_seconds if seconds is None else seconds
-        self._end = time.monotonic() + self.seconds
+        self._began = time.monotonic()
+        self._limit = self.seconds
 
     def __str__(self) -> str:
         """Return the limit, for the message after it has passed."""
-        return f"{self.seconds:g} s" + ("" if self._is_fixed else " without progress")
+        return f"{self._limit:g} s" + ("" if self._is_fixed else " without progress")
 
     @property
     def left(self) -> float:
         """The seconds until the deadline; negative after it."""
-        return self._end - time.monotonic()
+        return self._began + self._limit - time.monotonic()
 
     @property
     def has_passed(self) -> bool:
@@ -57,7 +58,13 @@ class Deadline:
     def on_progress(self) -> None:
         """Start the time again, unless the user has set a limit."""
         if not self._is_fixed:
-            self._end = time.monotonic() + self.seconds
+            self._began, self._limit = time.monotonic(), self.seconds
+
+    def extend(self, seconds_max: float) -> None:
+        """Like :meth:`on_progress`, but only up to ``seconds_max`` after the last progress."""
+        if not self._is_fixed:
+            waited = int(time.monotonic() - self._began)  # Messages show whole seconds.
+            self._limit = max(self._limit, min(waited + self.seconds, seconds_max))
 
 
 def polling(seconds: float, pause_seconds: float) -> Iterator[None]:

@@ -4,16 +4,18 @@ import time
 from collections.abc import Sequence
 from contextlib import closing
 
+from ..admin.observe.election_wait import polling_views
 from ..admin.observe.view import ANSWER_SECONDS, ASK_SECONDS, ClusterView
 from ..admin.selectors import lacks_leader
-from ..progress import polling
 from .access import observe, prober_of
 from .folder.paths import Paths
 from .folder.state import ClusterState
 
 LEADER_SECONDS_MAX = 3.0
-"""How long a selector waits for the leader, with the default election timeout."""
-_POLL_SECONDS = 0.02
+"""How long a selector waits for the leader, with the default election timeout.
+
+An election that is under way extends it.
+"""
 
 
 def observe_for_selectors(
@@ -26,18 +28,21 @@ def observe_for_selectors(
 ) -> ClusterView:
     """Return a view of the cluster in which the selectors in ``texts`` can be resolved.
 
-    If a selector such as `followers` depends on the leader, this polls for a few seconds until the
+    If a selector such as `followers` depends on the leader, this polls the nodes until the
     leader is known, and records it in ``state``. If no leader can be elected, it gives up after
     ``majority_seconds``. The first poll waits ``ask_seconds`` for replies, and later polls longer.
     """
     began = time.monotonic()
+
+    def look() -> ClusterView:
+        waited = time.monotonic() - began
+        return observe(paths, state, prober, min(ask_seconds + waited, ANSWER_SECONDS))
+
     with closing(prober_of(paths, state)) as prober:
-        for _ in polling(LEADER_SECONDS_MAX * state.slowness, _POLL_SECONDS):
-            waited = time.monotonic() - began
-            view = observe(paths, state, prober, min(ask_seconds + waited, ANSWER_SECONDS))
+        for view in polling_views(look, LEADER_SECONDS_MAX * state.slowness):
             state.saw_leader(view.leader, view.term)
             if not view.supervisor_running or not lacks_leader(texts, view.candidates(state)):
                 break
-            if view.obstacle() and waited >= majority_seconds:
+            if view.obstacle() and time.monotonic() - began >= majority_seconds:
                 break
     return view

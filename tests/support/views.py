@@ -20,6 +20,18 @@ def view_of(*nodes, **fields):
 THREE_READY = view_of(node("n1"), node("n2"), node("n3"))
 
 
+def answering(name, leader=None, term=5, **status):
+    """Return a voter whose status names this leader, or none."""
+    role = "leader" if leader == name else "follower"
+    status |= {"node": name, "role": role, "term": term, "leader": leader and {"id": leader}}
+    return node(name, state="ready" if leader else "behind", role=role, term=term, status=status)
+
+
+KILLED = node("n1", state="killed", pid=None)
+ELECTING = view_of(KILLED, answering("n2"), answering("n3"), leader=None, term=None)
+ELECTED = view_of(KILLED, answering("n2", "n2"), answering("n3", "n2"), leader="n2", term=5)
+
+
 class FixedStatuses(Prober):
     """A prober that always returns the same statuses, and counts the requests."""
 

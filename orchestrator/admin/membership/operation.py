@@ -106,7 +106,9 @@ class Operation(ABC):
         if target != leader and view.is_stalled([target] if target else []):
             self.notify(view.describe_faults())
         with closing(self.cluster.prober(self.state)) as prober:
-            return transfer_leadership(self.cluster, self.state, prober, view, target)
+            return transfer_leadership(
+                self.cluster, self.state, prober, view, target, notify=self.notify
+            )
 
     def carry_out(
         self,

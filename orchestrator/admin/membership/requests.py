@@ -5,6 +5,7 @@ Every node forwards these requests to the leader. All of them are idempotent
 """
 
 import time
+from collections.abc import Iterator
 from contextlib import closing, suppress
 from typing import Any
 
@@ -16,8 +17,10 @@ from raftcache.common.text.program import PROGRAM
 from raftcache.errors import RequestError
 
 from ...errors import NoQuorum, Unfinished, UsageError
-from ..access import ClusterAccess
+from ...progress import Deadline
+from ..access import ClusterAccess, current_view
 from ..cluster import ClusterInfo, Members
+from ..observe.election_wait import allow_for_election
 from ..sender import INVALID_REQUEST, RETRY_SECONDS, leader_name, reason_of
 from .transfer import transfer_from
 
@@ -30,6 +33,8 @@ class MembershipRequests:
     def __init__(self, cluster: ClusterAccess, state: ClusterInfo, seconds: float = 0) -> None:
         self._cluster = cluster
         self._state = state
+        self.has_timeout = seconds > 0
+        """Whether the user has set the time limit, so that no election extends it."""
         self.seconds = max(ASK_SECONDS + state.extra_seconds, seconds)
         """The time limit of each request, without the time that a slow link needs."""
 
@@ -40,14 +45,12 @@ class MembershipRequests:
             NoQuorum: there is no leader.
         """
         with closing(self._cluster.admin_sender(self._state)) as sender:
-            deadline = time.monotonic() + self.seconds + sender.link_seconds
-            while (left := deadline - time.monotonic()) > 0:
+            for left in self._attempts(sender.link_seconds):
                 with suppress(RequestError):
                     reply = sender.send(ask("members"), left)
                     self._state.saw_leader(leader_name(reply), reply["term"])
                     if leader_name(reply) == reply["node"]:
                         return msgspec.convert(reply, Members)
-                time.sleep(RETRY_SECONDS)
         raise NoQuorum(
             "there is no leader, so the members of the cluster can't be read",
             hint=f"{PROGRAM} status   says why, and what helps",
@@ -66,8 +69,7 @@ class MembershipRequests:
         spec = RequestSpec(fields["op"], fields, Kind.MUTATION, dict)
         why = "no node took the request"
         with closing(self._cluster.admin_sender(self._state)) as sender:
-            deadline = time.monotonic() + self.seconds + sender.link_seconds
-            while (left := deadline - time.monotonic()) > 0:
+            for left in self._attempts(sender.link_seconds):
                 try:
                     reply = sender.send(spec, left)
                 except INVALID_REQUEST as error:
@@ -75,7 +77,6 @@ class MembershipRequests:
                 except RequestError as error:
                     if sender.node:
                         why = reason_of(error) if error.node else f"{sender.node} did not answer"
-                    time.sleep(RETRY_SECONDS)
                 else:
                     self._state.saw_leader(leader_name(reply), reply["term"])
                     return msgspec.convert(reply, Members)
@@ -84,3 +85,13 @@ class MembershipRequests:
     def transfer_leadership_from(self, leaving: list[str]) -> None:
         """Try to transfer the leadership to a node that stays."""
         transfer_from(self._cluster, self._state, leaving)
+
+    def _attempts(self, link_seconds: float) -> Iterator[float]:
+        """Yield the remaining seconds before each attempt. A removed leader causes an election."""
+        seconds = self.seconds + link_seconds
+        deadline = Deadline(seconds if self.has_timeout else None, seconds)
+        while (left := deadline.left) > 0:
+            yield left
+            time.sleep(RETRY_SECONDS)
+            if deadline.left < seconds / 2:  # Not earlier, because silent nodes delay the view.
+                allow_for_election(deadline, current_view(self._cluster, self._state))

@@ -1,8 +1,9 @@
 """Transfers the leadership to another node, and measures how long that takes (thesis 3.10)."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -13,7 +14,7 @@ from raftcache.limits import TIMEOUT_MS_MAX
 from ...errors import NoQuorum, OrchestratorError, TryAgain, UsageError
 from ..access import ClusterAccess
 from ..cluster import ClusterInfo
-from ..observe.failover import await_leader, elected_after_ms
+from ..observe.failover import await_leader, await_slow_election, elected_after_ms
 from ..observe.probe import Prober, Reply
 from ..observe.view import ANSWER_SECONDS, ClusterView
 
@@ -86,13 +87,18 @@ def transfer_leadership(
     view: ClusterView,
     target: str | None,
     seconds: float = SECONDS_MAX,
+    *,
+    notify: Callable[[str], None] = lambda _: None,
 ) -> Transfer:
     """Transfer the leadership to ``target``, or to a node that the leader chooses.
+
+    On slow disks or links, the target's election times out, and any node may win a later election.
+    ``notify`` is told about that wait, and about an unintended winner.
 
     Raises:
         NoQuorum: there is no leader.
         UsageError: the leader refused the target.
-        TryAgain: the leader has not changed; no data is lost.
+        TryAgain: there is no new leader; no data is lost.
     """
     leader, term = leader_and_term(view)
     if target == leader:
@@ -116,11 +122,15 @@ def transfer_leadership(
     wait_seconds = (1.0 if reply is not None else 0.25) * state.slowness
     ask_seconds = ANSWER_SECONDS if cluster.is_remote else _LOCAL_ANSWER_SECONDS
     found = await_leader(prober, view.running, term, wait_seconds, ask_seconds)
+    observe = partial(cluster.observe, state, prober)
+    found = found or await_slow_election(observe, term, notify)
     if found is None:
-        raise TryAgain(
-            f"{leader} still leads term {term}: {_reason(reply)}",
-            hint=f"{PROGRAM} status   shows which node has not caught up",
-        )
+        outcome = f"{leader} still leads term {term}: {_reason(reply)}"
+        if observe().leader != leader:
+            outcome = f"{leader} was asked to transfer the leadership, but no new leader is known"
+        raise view.add_faults_to(TryAgain(outcome, hint=f"{PROGRAM} status   shows why"))
+    if found.node == leader or target not in {None, found.node}:
+        notify(f"warning: {found.node} won the election instead of {target or 'another node'}")
     state.saw_leader(found.node, found.term or 0)
     if cluster.is_remote:  # the times in the status are those of another host's clock
         after_ms = round(time.monotonic() * 1000 - began_ms, 1)

@@ -6,6 +6,7 @@ from ..cluster import MembershipChange, NodeRecord
 from ..membership.change import ChangeExecutor
 from ..membership.operation import NewNode, Notify, Operation
 from ..membership.requests import MembershipRequests
+from ..observe.failover import await_slow_election
 from ..observe.view import ClusterView
 from .access import RemoteAccess
 
@@ -21,6 +22,8 @@ class RemoteOperation(Operation):
         self._timeout = cluster.timeout
         state = cluster.load()
         cluster.require_quorum(state)
+        if state.leader is None and not cluster.timeout:  # With a timeout, the requests wait.
+            await_slow_election(lambda: current_view(cluster, state), 0, notify)
         # Now all members are asked: an endpoint may be that of a node which was removed.
         self._members = cluster.look_up().members
         names = dict.fromkeys(member.id for member in self._members.members)

@@ -5,6 +5,8 @@ import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from msgspec.structs import replace
+
 from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.links import describe_groups
 from raftcache.protocol.fault_rules import (
@@ -26,7 +28,16 @@ from ...hosting.lifecycle.link_control import HealResult, LinkChange, LinkPlan
 from ...units import parse_size_bytes
 from ..command import CommandCall, argument, command, exclusive, switch, to_seconds
 from ..console import Console
-from .process import DURATION, NO_WAIT, NODES, document_failover, undone_after, warn, who_leads
+from .process import (
+    DURATION,
+    NO_WAIT,
+    NODES,
+    after_slow_election,
+    document_failover,
+    undone_after,
+    warn,
+    who_leads,
+)
 
 _RULE_FIELDS = ("types", "drop", "delay_ms", "jitter_ms", "duplicate", "reorder", "bandwidth")
 
@@ -253,6 +264,7 @@ def _inject(call: CommandCall, plan: LinkPlan) -> None:
     duration = call.options.duration
     with _new_fault(call) as fault_id:
         changed = control.inject(call.paths, plan, wait=not call.options.no_wait, fault_id=fault_id)
+        changed = replace(changed, failover=after_slow_election(call, changed.failover))
         _report(console, changed)
     document_failover(
         console,

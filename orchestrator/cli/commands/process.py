@@ -15,7 +15,7 @@ from raftcache.monitoring.health.diagnosis import Obstacle
 from ...admin.access import current_view
 from ...admin.cluster import PAUSED, UP
 from ...admin.faults import new_fault_id
-from ...admin.observe.failover import Failover
+from ...admin.observe.failover import Failover, after_wait, await_slow_election
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
 from ...errors import reporting_changes
@@ -47,9 +47,8 @@ NO_WAIT = switch("--no-wait", help="do not wait for the next leader")
 def run_kill(call: CommandCall) -> None:
     """Kill nodes or the gateway with SIGKILL.
 
-    They stay down until `start`. If the leader is among them, wait up to 2 s (longer after
-    `up --slow`) for the next leader, and print who leads, in which term, by whose votes, and after
-    how many milliseconds.
+    They stay down until `start`. If the leader is among them, wait for the election (up to a
+    minute), and print who leads, in which term, by whose votes, and after how many milliseconds.
 
     Examples:
         bin/cluster kill leader
@@ -115,6 +114,7 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
         if GATEWAY in names:
             effect = "get no replies" if fault == "pause" else "have lost their connections"
             console.say(f"  the gateway's clients {effect}:  {PROGRAM} {back}   undoes it")
+        failover = after_slow_election(call, failover)
         remedy = "" if failover.has_quorum else _remedy_for_lost_data(call)
         for line in who_leads(console, failover, back, fault, remedy):
             console.say(f"  {line}")
@@ -177,6 +177,20 @@ def undone_after(seconds: float | None, undo: Callable[[], object]) -> Iterator[
         changes = "the fault was injected"
         sys.stdout.flush()
         time.sleep(seconds)
+
+
+def after_slow_election(call: CommandCall, failover: Failover) -> Failover:
+    """Complete a failover whose usual wait has ended without a leader.
+
+    With ``--for``, there is no further wait, because it would prolong the fault.
+    """
+    if failover.leader or not failover.waited_seconds or call.options.duration is not None:
+        return failover
+    sys.stdout.flush()
+    began = time.monotonic()
+    observe = partial(current_view, call.cluster, call.cluster.load())
+    leader = await_slow_election(observe, failover.old_term or 0, call.console.note)
+    return after_wait(failover, time.monotonic() - began, leader)
 
 
 def who_leads(

@@ -20,20 +20,18 @@ from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
 from ...admin.faults import NEW_NODES, DiskFault, FaultList, LinkFault
 from ...admin.links import LinkState, cuts_around, parse_groups
+from ...admin.observe.election_wait import polling_views
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
 from ...admin.observe.probe import Reply
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import Candidates, resolve, split_selectors
 from ...errors import TryAgain, UsageError
-from ...progress import polling
 from ..access import observe, prober_of, require_running
 from ..folder.fault_file import FaultFile, update_faults
 from ..folder.paths import Paths
 from ..folder.state import load_existing, update_state
 from ..selection import observe_for_selectors
 from .link_rules import RuleChange, change_rules, read_rules
-
-_POLL_SECONDS = 0.01
 
 
 class LinkPlan(msgspec.Struct, frozen=True):
@@ -274,8 +272,7 @@ def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: boo
     has_ended_faults = change.after != change.before
     seconds = WAIT_SECONDS * state.slowness if wait and has_ended_faults else 0.0
     with closing(prober_of(paths, state)) as prober:
-        for _ in polling(seconds, _POLL_SECONDS):
-            view = observe(paths, state, prober)
+        for view in polling_views(lambda: observe(paths, state, prober), seconds):
             require_running(paths, view)
             late = [name for name in view.running if view.node(name).state != "ready"]
             is_settled = view.leader is not None and late == view.diagnose().cut_off(late)

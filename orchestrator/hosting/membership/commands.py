@@ -3,13 +3,13 @@
 Each operation holds the lock of the cluster, and first finishes or undoes an interrupted one.
 """
 
-import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.operation import NewNode, Notify, Operation, names_in
 from ...admin.membership.transfer import Transfer
+from ...admin.observe.election_wait import polling_views
 from ...admin.observe.view import ClusterView
 from ...errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
 from ..access import LocalAccess, observe_once, require_running
@@ -41,12 +41,10 @@ class LocalOperation(Operation):
         require_running(self.paths, self.view)
 
     def observe(self) -> ClusterView:
-        """Return the state of the nodes; wait for a short time if there is an election."""
-        deadline = time.monotonic() + ELECTION_SECONDS * self.state.slowness
-        while True:
-            view = observe_once(self.paths, self.state)
-            is_decided = view.assess().leader or view.diagnose().missing_majority()
-            if is_decided or time.monotonic() > deadline:
+        """Return the state of the nodes; if there is an election, wait for its end."""
+        seconds = ELECTION_SECONDS * self.state.slowness
+        for view in polling_views(lambda: observe_once(self.paths, self.state), seconds):
+            if view.assess().leader or view.diagnose().missing_majority():
                 break
         self.state.saw_leader(view.leader, view.term)
         return view

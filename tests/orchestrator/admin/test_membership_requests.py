@@ -33,7 +33,11 @@ def cluster(monkeypatch):
         def start(*scripts):
             nodes = [script and stack.enter_context(FakeNode(script)) for script in scripts]
             sockets = {f"n{n}": node.endpoint if node else GONE for n, node in enumerate(nodes, 1)}
-            access = SimpleNamespace(admin_sender=lambda _state: Sender(sockets, None))
+            access = SimpleNamespace(
+                admin_sender=lambda _state: Sender(sockets, None),
+                prober=Mock(),
+                observe=lambda *_: THREE_READY,
+            )
             return access, new_state(Spec(), len(nodes), 7400), nodes
 
         yield start

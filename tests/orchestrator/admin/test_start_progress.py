@@ -89,7 +89,9 @@ def with_snapshot(step, done, *, applied=0):
     own, leader = ({}, work) if step == "writing" else (work, {})
     peers = [{"id": "n1", "state": "snapshot"}]
     nodes = [
-        msgspec.structs.replace(view.nodes[0], status={"snapshot_progress": own}),
+        msgspec.structs.replace(
+            view.nodes[0], status={"snapshot_progress": own, "leader": {"id": "n2"}}
+        ),
         msgspec.structs.replace(
             view.nodes[1], state="ready", status={"snapshot_progress": leader, "peers": peers}
         ),

@@ -27,7 +27,9 @@ def hand_over(*statuses, reply=None, target=None):
     """Run a transfer with this reply of the leader, after which the nodes have these statuses."""
     state = new_state(Spec(), 3, 7400)
     state.slowness = 0.0  # no waiting
-    admin = SimpleNamespace(is_remote=False, admin_prober=lambda _name: Replies(reply))
+    admin = SimpleNamespace(
+        is_remote=False, admin_prober=lambda _name: Replies(reply), observe=lambda *_: THREE_READY
+    )
     with closing(FixedStatuses(*statuses)) as prober:
         return transfer.transfer_leadership(admin, state, prober, THREE_READY, target), state
 

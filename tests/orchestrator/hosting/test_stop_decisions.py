@@ -77,7 +77,7 @@ def test_a_learner_does_not_count_in_a_restart_of_several_nodes(described):
 
 
 def test_a_rolling_restart_needs_a_majority_of_other_ready_voters(described, monkeypatch):
-    monkeypatch.setattr(process_control, "polling", lambda *_: [None])
+    monkeypatch.setattr(process_control, "polling_views", lambda observe, _: [observe()])
     operation = SimpleNamespace(paths=described.paths, state=described.state, view=described.view())
 
     process_control._await_majority_without(operation, "n3")

@@ -15,7 +15,7 @@ from orchestrator.errors import Unfinished
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import settings_as_text
 from orchestrator.hosting.folder import node_settings
-from orchestrator.hosting.lifecycle import process_control
+from orchestrator.hosting.lifecycle import link_control, process_control
 from orchestrator.hosting.lifecycle.planning import stuck_nodes
 from orchestrator.hosting.membership.effects import MembershipEffects
 from orchestrator.hosting.supervision import gateway
@@ -265,10 +265,20 @@ def test_an_edit_cures_a_cluster_in_which_no_leader_lasts(shell, monkeypatch):
     monkeypatch.setattr(stuck_nodes, "STUCK_SECONDS", 1.0)
     edit(shell, chaos={"enabled": True})
     shell.document("up")
-    shell.document("link", "all", "all", "--delay", "200ms", "--no-wait")
+    shell.document("link", "all", "all", "--drop", "100%", "--type", "RequestVote", "--no-wait")
     shell.document("kill", "all", "--no-wait")
     process_control.start(cluster_of(shell).paths, wait=False)
     edit(shell, chaos={"enabled": True}, raft={"election_timeout": "1s-2s"})
+    cured = []
+
+    def restart_stuck(paths, name, *arguments):
+        """End the fault with the last restart. A delay that outlasts the backoff takes too long."""
+        cured.extend(restarted := process_control.restart_stuck(paths, name, *arguments))
+        if len(cured) == 3:
+            link_control.heal(paths, wait=False)
+        return restarted
+
+    monkeypatch.setattr("orchestrator.hosting.lifecycle.start.restart_stuck", restart_stuck)
 
     result = shell.document("up")
 

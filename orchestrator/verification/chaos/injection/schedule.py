@@ -14,16 +14,18 @@ from raftcache.monitoring.health.links import is_cut
 
 from ....admin.cluster import UP
 from ....admin.faults import FaultList
+from ....admin.observe.election_wait import allow_for_election
 from ....admin.observe.view import ClusterView
 from ....hosting.access import observe, prober_of
 from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.state import load_existing
+from ....progress import Deadline
 from ..scenario import ScheduledStep
 from .faults import FaultInjector
 from .record import Wait, whole_ms_now
 
 WAIT_MS_MAX = 30_000
-"""How long a step waits for the cluster. After that, it is skipped."""
+"""How long a step waits for the cluster, unless there is an election. After that, it is skipped."""
 ALL_WAITS_MS = 60_000
 """All waits of a run together may take this much longer than its duration."""
 ANNOUNCE_MS = 2_000
@@ -127,6 +129,7 @@ def await_ready(
     paths = faults.paths
     state = load_existing(paths)
     began_ms = whole_ms_now()
+    deadline = Deadline(None, limit_ms / 1_000)
     reason = ""
     is_announced = False
     with closing(prober_of(paths, state)) as prober:
@@ -144,7 +147,8 @@ def await_ready(
             if not missing:
                 return Wait(waited_ms if reason else 0, reason, view)
             reason = missing
-            if waited_ms >= limit_ms:
+            allow_for_election(deadline, view)
+            if deadline.left <= 0:
                 return Wait(waited_ms, reason, None)
             if waited_ms >= ANNOUNCE_MS and not is_announced:
                 notify(f"the next step waits for {reason}")

@@ -6,13 +6,14 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from orchestrator import progress
 from orchestrator.admin.faults import FaultList, LinkFault, ProcessFault
 from orchestrator.admin.links import cuts_around
 from orchestrator.verification.chaos.injection import schedule
 from orchestrator.verification.chaos.injection.schedule import WAIT_MS_MAX, drive, find_missing
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.scenario import plan
-from tests.support.views import THREE_READY
+from tests.support.views import ELECTING, THREE_READY
 
 READY = replace(
     THREE_READY, nodes=[replace(node, term=THREE_READY.term) for node in THREE_READY.nodes]
@@ -41,6 +42,8 @@ class World:
             "FaultFile": lambda _: SimpleNamespace(faults=FaultList()),
         }.items():
             monkeypatch.setattr(schedule, name, fake)
+        clock = SimpleNamespace(monotonic=lambda: self.now_ms / 1_000)
+        monkeypatch.setattr(progress, "time", clock)
 
     def sleep(self, seconds):
         self.now_ms += round(seconds * 1_000)
@@ -93,6 +96,18 @@ def test_a_wait_moves_the_later_steps_and_the_end(world):
         (7_000, "n3", (0, "")),
     ]
     assert world.now_ms == 8_000
+
+
+@pytest.mark.parametrize(
+    ("elected_ms", "outcome"),
+    [(61_000, (60_000, "a leader")), (61_001, "it waited 60 s for a leader")],
+)
+def test_a_step_waits_longer_for_an_election(world, monkeypatch, elected_ms, outcome):
+    monkeypatch.setattr(
+        schedule, "observe", lambda *_: ELECTING if world.now_ms < elected_ms else READY
+    )
+
+    assert world.run("{at: 1s, kill: n1, when: ready}") == [(61_000, "n1", outcome)]
 
 
 def test_a_step_waits_for_a_fault_that_was_planned_to_end_before_it(world):

@@ -1,0 +1,52 @@
+"""Decides how long commands wait for an election.
+
+Their usual time limits assume that an election takes about one election timeout. On slow disks or
+links, elections fail until the timeouts have backed off (:mod:`raftcache.raft.election_timeout`).
+So a usual limit starts again whenever a command sees an election that can succeed.
+"""
+
+import time
+from collections.abc import Callable, Iterator
+
+from raftcache.monitoring.health.disks import is_stalling
+
+from ...progress import Deadline
+from .view import ClusterView
+
+ELECTION_SECONDS_MAX = 60.0
+"""Elections extend no wait beyond this.
+
+If every message takes a second, an election takes about 20 s, and 35 s if votes split.
+"""
+_POLL_SECONDS = 0.01
+
+
+def is_electing(view: ClusterView) -> bool:
+    """Return whether the nodes that lack a leader could elect one.
+
+    They must answer, reach each other, and be able to store their votes. The leader of an earlier
+    term does not count, because it steps down as soon as it hears of the later term (§5.1).
+    """
+    diagnosis, statuses, disks = view.diagnose(), view.reported, view.disk_faults
+    able = [name for name in diagnosis.can_vote if not is_stalling(disks.get(name, {}))]
+    terms = {name: statuses[name].term or 0 for name in able}
+    latest = max(terms.values(), default=0)
+    leaderless = [name for name in able if not statuses[name].leader or terms[name] < latest]
+    return diagnosis.can_elect(leaderless)
+
+
+def allow_for_election(deadline: Deadline, view: ClusterView) -> None:
+    """Extend a deadline if the view shows an election, unless the user has set the limit."""
+    if is_electing(view):
+        deadline.extend(ELECTION_SECONDS_MAX)
+
+
+def polling_views(observe: Callable[[], ClusterView], seconds: float) -> Iterator[ClusterView]:
+    """Yield a view at once, and further views for ``seconds``, or longer during an election."""
+    deadline = Deadline(None, seconds)
+    while True:
+        yield (view := observe())
+        allow_for_election(deadline, view)
+        if deadline.left <= 0:
+            return
+        time.sleep(_POLL_SECONDS)
