@@ -28,7 +28,7 @@ class _NodeRules(NamedTuple):
     disk: DiskRule = DiskRule()
 
 
-class FaultFile:
+class FaultFileReader:
     """Applies the rules of this node. The file is beside the file of its settings."""
 
     def __init__(self, settings_path: str, settings: Settings) -> None:

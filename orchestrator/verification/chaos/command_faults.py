@@ -13,7 +13,7 @@ from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN
 from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.temporary import TemporaryCluster
 from ..report.report import Expectation, Run, write_report
-from .injection.disk_faults import DiskFaults
+from .injection.damaged_nodes import DamagedNodes
 from .injection.faults import HEAL_SECONDS_MAX, FaultInjector
 from .injection.record import Fault
 from .injection.schedule import drive
@@ -96,7 +96,7 @@ class CommandFaults:
             self._tell_of_fault,
             self._log.add_fault,
             run=lambda command: self._commands.start(command, self._site.environment),
-            disks=DiskFaults(self._site, self._tell_now, self._log.add_repair),
+            damaged_nodes=DamagedNodes(self._site, self._tell_now, self._log.add_repair),
         )
         self._faults = faults.faults
         with CleanupStack(signals=False) as undoing:

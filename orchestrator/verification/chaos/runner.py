@@ -26,7 +26,7 @@ from ..checker.check import Judgement as Verified
 from ..checker.check import judge as verify
 from ..checker.history import Header, History, Operation, Text
 from ..checker.linearizability import Budget
-from .injection.disk_faults import DiskFaults
+from .injection.damaged_nodes import DamagedNodes
 from .injection.faults import FaultInjector
 from .injection.record import Fault, whole_ms_now
 from .injection.schedule import drive
@@ -331,7 +331,7 @@ class _Run(ScenarioRun):
             lambda command: self._commands.start(command, self.site.environment),
             pools={"worker": self._queue_load.workers, "gateway": self._job_load.gateways},
             hold=self._log.hold,
-            disks=DiskFaults(self.site, self.observer.say, self._log.add_repair),
+            damaged_nodes=DamagedNodes(self.site, self.observer.say, self._log.add_repair),
         )
 
     def _drive(self, faults: FaultInjector, load: Workload) -> None:

@@ -10,7 +10,7 @@ import pytest
 from raftcache.common.formats.fault_file import FAULT_FILE
 from raftcache.errors import DiskFailed
 from raftcache.node import faulty_files, full_disk
-from raftcache.node.fault_file import CHECK_MS, FaultFile
+from raftcache.node.fault_file import CHECK_MS, FaultFileReader
 from raftcache.node.join import procedure
 from raftcache.node.startup import DataDirectory, open_data_directory
 from raftcache.protocol.fault_rules import DiskRule, FaultRule, StoredRules
@@ -35,7 +35,7 @@ def faults():
 @pytest.fixture
 def file(tmp_path):
     settings = SimpleNamespace(run_id="run", node_id="n1")
-    return FaultFile(str(tmp_path / "n1.json"), settings)
+    return FaultFileReader(str(tmp_path / "n1.json"), settings)
 
 
 def store(folder, run_id="run", **rules):

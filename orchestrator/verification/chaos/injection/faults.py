@@ -46,7 +46,7 @@ from ..scenario import (
     Step,
     is_on_load,
 )
-from .disk_faults import ONLY_TEMPORARY, DiskFaults
+from .damaged_nodes import ONLY_TEMPORARY, DamagedNodes
 from .link_steps import name_links
 from .process_pool import ProcessPool
 from .record import Fault, Wait, whole_ms_now
@@ -115,7 +115,7 @@ class FaultInjector:
         *,
         pools: Mapping[str, ProcessPool] | None = None,
         hold: Callable[[], AbstractContextManager[None]] = nullcontext,
-        disks: DiskFaults | None = None,
+        damaged_nodes: DamagedNodes | None = None,
     ) -> None:
         self.faults: list[Fault] = []
         self.paths = cluster.paths
@@ -125,7 +125,7 @@ class FaultInjector:
         self._record = record
         self._run = run
         self._pools = pools or {}
-        self._disks = disks
+        self._damaged_nodes = damaged_nodes
         self._hold = hold
         """Delays the events of the nodes until their cause and its time are reported."""
         self._open: dict[int, _OpenFault] = {}
@@ -206,21 +206,21 @@ class FaultInjector:
         The thread of the steps calls this regularly, so steps wait for a replacement.
         Returns the nodes whose repair goes on.
         """
-        if self._disks is None or not self._disks.damaged:
+        if self._damaged_nodes is None or not self._damaged_nodes.damaged:
             return []
         with self._lock, self._hold():
             self._follow()
-            self._disks.check_starts()
-        self._disks.repair()
-        return self._disks.in_repair()
+            self._damaged_nodes.check_starts()
+        self._damaged_nodes.repair()
+        return self._damaged_nodes.in_repair()
 
     def await_repairs(self, seconds: float, go_on: Callable[[], bool] = lambda: True) -> str:
         """Repair all damaged nodes, while ``go_on`` is true; return what is left, in words."""
         for _ in polling(seconds, FOLLOW_SECONDS):
-            if self._disks is None or not self._disks.damaged or not go_on():
+            if self._damaged_nodes is None or not self._damaged_nodes.damaged or not go_on():
                 break
             self.repair_damage()
-        return "" if self._disks is None else self._disks.give_up()
+        return "" if self._damaged_nodes is None else self._damaged_nodes.give_up()
 
     def undo_due(self) -> None:
         """Undo the faults whose time is over, and record what has happened to the others."""
@@ -265,7 +265,9 @@ class FaultInjector:
         self.undo_all()
         process_control.resume(self.paths, ["paused"])
         change_rules(self.paths, lambda faults: faults.healed(faults.nodes))
-        if self._disks is not None and self._disks.damaged:  # A replacement needs the other nodes.
+        if (
+            self._damaged_nodes is not None and self._damaged_nodes.damaged
+        ):  # A replacement needs the other nodes.
             process_control.start(self.paths, wait=False)
         if failure := self.await_repairs(seconds):
             raise CheckFailed(failure)
@@ -305,10 +307,10 @@ class FaultInjector:
     # Steps
 
     def _damage(self, fault: Fault, step: Step) -> None:
-        if self._disks is None:
+        if self._damaged_nodes is None:
             raise UsageError(ONLY_TEMPORARY)
         try:
-            damage_files = self._disks.prepare(fault, step, self._rng)
+            damage_files = self._damaged_nodes.prepare(fault, step, self._rng)
         except UsageError as error:
             fault.skipped = error.message
             self._after(fault)

@@ -16,7 +16,7 @@ from orchestrator.hosting.lifecycle import link_rules, process_control
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from orchestrator.hosting.temporary import TemporaryCluster
 from orchestrator.verification.chaos.injection import targets
-from orchestrator.verification.chaos.injection.disk_faults import ONLY_TEMPORARY, DiskFaults
+from orchestrator.verification.chaos.injection.damaged_nodes import ONLY_TEMPORARY, DamagedNodes
 from orchestrator.verification.chaos.injection.faults import FaultInjector
 from orchestrator.verification.chaos.injection.file_damage import damage_file
 from orchestrator.verification.chaos.injection.record import whole_ms_now
@@ -55,7 +55,7 @@ def cluster(site):
 def faults(site, cluster, monkeypatch):
     monkeypatch.setattr(selection, "LEADER_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(link_rules, "REQUEST_SECONDS", BOUND_S)
-    injector = FaultInjector(cluster, random.Random(1), disks=DiskFaults(site))
+    injector = FaultInjector(cluster, random.Random(1), damaged_nodes=DamagedNodes(site))
     yield injector
     monkeypatch.undo()
     injector.heal(BOUND_S)

@@ -35,7 +35,7 @@ ONLY_TEMPORARY = "only the files of a run's temporary cluster can be damaged"
 SNAPSHOT_SECONDS_MAX = 10.0
 
 
-class DiskFaults:
+class DamagedNodes:
     """The damaged nodes of a run. ``say`` and ``record`` receive each event of a repair."""
 
     def __init__(
