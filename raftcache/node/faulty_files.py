@@ -8,10 +8,11 @@ from typing import Final
 
 from raftcache.protocol.fault_rules import DiskRule
 from raftcache.storage.files import OS_FILES, OsFiles
+from raftcache.storage.wal_format import NEXT_NAME
 
 CHECK_SECONDS: Final = 0.05
 """How often a delayed sync looks whether its rule has changed."""
-_AFFECTED_CALLS: Final = ("write", "allocate", "free_bytes", "sync", "sync_directory")
+_AFFECTED_CALLS: Final = ("write", "allocate", "remove", "free_bytes", "sync", "sync_directory")
 
 
 class FaultyFiles(OsFiles):
@@ -19,13 +20,20 @@ class FaultyFiles(OsFiles):
 
     Each call reads the rule in its own thread, so a fault ends even if the loop does not run.
     On a full disk no file can grow, but files can be overwritten, renamed and removed, as on ext4.
+
+    Removing a file frees nothing, so the disk stays full until the fault ends. The exception is the
+    segment that the log has reserved, because a restart removes it and reserves it again.
     """
 
     def __init__(self, read_rule: Callable[[], DiskRule]) -> None:
         self._read_rule = read_rule
+        self._freed_bytes = 0
+        """The size of the reserved segment, from its removal until it is reserved again."""
 
     def set_bypass(self, *, is_on: bool) -> None:
         """Replace the methods below by those of ``OsFiles``, which cost less, or restore them."""
+        if is_on:
+            self._freed_bytes = 0
         for name in _AFFECTED_CALLS:
             if is_on:
                 setattr(self, name, getattr(OS_FILES, name))
@@ -41,6 +49,20 @@ class FaultyFiles(OsFiles):
         """Reserve space, unless the disk is full."""
         self._require_space(handle, size)
         super().allocate(handle, size)
+        self._freed_bytes = 0
+
+    def remove(self, path: str) -> None:
+        """Remove a file. On a full disk, the space of the reserved segment can be used again.
+
+        That segment stays in the directory, as it does after a kill. Its size tells the node's next
+        process how much space there is.
+        """
+        found = self.status(path)
+        if found and path.endswith(f"/{NEXT_NAME}") and self._read_rule().full:
+            self._freed_bytes = max(self._freed_bytes, found.size)
+            os.truncate(path, self._freed_bytes)
+        else:
+            super().remove(path)
 
     def free_bytes(self, path: str) -> int:
         """Return the free space, which is 0 on a full disk."""
@@ -57,7 +79,7 @@ class FaultyFiles(OsFiles):
         super().sync_directory(path)
 
     def _require_space(self, handle: int, size: int) -> None:
-        if self._read_rule().full and size > self.size(handle):
+        if self._read_rule().full and size > max(self.size(handle), self._freed_bytes):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def _delay(self) -> None:

@@ -1,5 +1,6 @@
 """A node follows the file with the fault rules of its cluster."""
 
+import errno
 import random
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -16,8 +17,9 @@ from raftcache.node.startup import DataDirectory, open_data_directory
 from raftcache.protocol.fault_rules import DiskRule, FaultRule, StoredRules
 from raftcache.protocol.join import JoinAnswer
 from raftcache.storage.directory import bootstrap
-from raftcache.storage.files import OS_FILES
+from raftcache.storage.files import OS_FILES, replace_file
 from raftcache.storage.identity import Identity
+from raftcache.storage.wal_format import NEXT_NAME
 from raftcache.transport.fault_injection import LinkFaults
 from tests.raftcache.storage.snapshots import CONFIGURATION
 from tests.support.full_disk import check_full_disk
@@ -161,3 +163,79 @@ def test_a_node_that_has_joined_waits_for_space(tmp_path, file, monkeypatch):
 
     opened.wal.close(clean=True)
     assert (heal.call_count, opened.recovered.identity.state) == (1, "kept")
+
+
+def new_home(folder, files, durability="fsync"):
+    home = DataDirectory(
+        files, str(folder / "n1"), CLUSTER_ID, "n1", None, durability, 4_096, "boot"
+    )
+    identity = Identity(
+        cluster_id=CLUSTER_ID, node_id="n1", incarnation=1, configuration=CONFIGURATION
+    )
+    bootstrap(home.directory, identity, segment_bytes=home.segment_bytes)
+    return home
+
+
+def restart_on_full_disk(home, **changes):
+    """Open and close the log as a new process would; return whether it had room."""
+    files = faulty_files.FaultyFiles(lambda: DiskRule(full=True))
+    wal = open_data_directory(home._replace(files=files, **changes)).wal
+    wal.close(clean=True)
+    return wal.has_room
+
+
+@pytest.mark.parametrize("durability", ["fsync", "os"])
+@pytest.mark.parametrize("end", ["kill", "stop"])
+def test_a_restart_on_a_full_disk_gets_the_reserved_space_back(tmp_path, file, durability, end):
+    files = Mock(wraps=file.files)
+    home = new_home(tmp_path, files, durability)
+    wal = open_data_directory(home).wal
+    store_disk(tmp_path, full=True)
+    if end == "kill":
+        files.remove = Mock()
+    wal.close(clean=end == "stop")
+
+    assert restart_on_full_disk(home)
+    assert not restart_on_full_disk(home, segment_bytes=2 * home.segment_bytes)
+    assert restart_on_full_disk(home)
+
+
+def test_a_disk_that_fills_up_after_a_stop_has_no_reserved_space(tmp_path):
+    home = new_home(tmp_path, OS_FILES)
+    open_data_directory(home).wal.close(clean=True)
+
+    assert not restart_on_full_disk(home)
+
+
+@pytest.mark.parametrize("end", ["reserved again", "healed"])
+def test_the_space_of_the_reserved_segment_is_free_only_once(tmp_path, file, handle, end):
+    files = file.files
+    (tmp_path / NEXT_NAME).write_bytes(bytes(4_096))
+    store_disk(tmp_path, full=True)
+    files.remove(str(tmp_path / NEXT_NAME))
+    with pytest.raises(OSError, match="No space"):
+        files.allocate(handle, 4_097)
+
+    if end == "healed":
+        files.set_bypass(is_on=True)
+        files.set_bypass(is_on=False)
+    else:
+        files.allocate(handle, 4_096)
+
+    with pytest.raises(OSError, match="No space"):
+        replace_file(files, str(tmp_path), "other", b"x")
+
+
+@pytest.mark.feature("faults")
+def test_a_start_waits_for_space_but_ends_at_an_io_error(tmp_path, monkeypatch):
+    monkeypatch.setattr(full_disk, "ROOM_SECONDS", 0)
+    files = Mock(wraps=OS_FILES)
+    files.write.side_effect = [
+        OSError(errno.ENOSPC, "No space left on device"),
+        OSError(errno.EDQUOT, "Disk quota exceeded"),
+        OSError(errno.EIO, "Input/output error"),
+        AssertionError("the start was repeated after an I/O error"),
+    ]
+
+    with pytest.raises(DiskFailed, match="Input/output error"):
+        full_disk.open_with_space(open_data_directory, new_home(tmp_path, files), Mock())
