@@ -33,6 +33,8 @@ class RaftCluster(Cluster):
     It adds helpers for tests, such as a check for linearizability.
     """
 
+    _FSYNC_HINT = '@pytest.mark.raft_cluster(durability="fsync")'
+
     partition = Cluster.partition  # Comparisons of APIs take an inherited one for `str.partition`.
 
     def __init__(

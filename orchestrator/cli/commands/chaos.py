@@ -11,9 +11,10 @@ from ...display import counted
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, UsageError
 from ...hosting.access import LocalAccess
+from ...hosting.lifecycle.disk_control import warn_of_delays
 from ...hosting.supervision.gateway import owner_token
 from ...verification.chaos.parser import read_scenario
-from ...verification.chaos.play.admission import admit, why_temporary
+from ...verification.chaos.play.admission import admit, stated_settings, why_temporary
 from ...verification.chaos.play.cleanup import only_play, repair
 from ...verification.chaos.play.runner import play_scenario
 from ...verification.chaos.reporting.printer import Printer, timeline
@@ -96,6 +97,9 @@ def run_chaos(call: CommandCall) -> int:
         seed = secrets.randbelow(1_000_000)
     if is_play:
         return _play(call, file, scenario, seed)
+    durability = stated_settings(scenario).get("storage.durability", "")
+    for warning in warn_of_delays((step.disk for step in scenario.steps), durability):
+        call.console.note(f"warning: {warning}")
     if options.dry_run:
         return _dry_run(call, scenario, seed)
     warn_of_open_temporary_cluster(call)

@@ -227,8 +227,12 @@ def run_disk(call: CommandCall) -> None:
         for line in changed.faults.describe():
             console.say(line)
         _report_unreached(console, changed.unreached)
-        if rule.delay_ms and load_existing(call.paths).durability == "os":
-            console.note("warning: with durability: os, writes do not wait for the delayed syncs")
+        if rule.full:
+            console.say(
+                "  writes may go on: a node can still use the space that its log has reserved"
+            )
+        for warning in disk_control.warn_of_delays([rule], load_existing(call.paths).durability):
+            console.note(f"warning: {warning}")
     document_failover(
         console,
         changed.failover,

@@ -1,6 +1,6 @@
 """Injects faults into the disks of nodes. They end like faults of links (:mod:`.link_control`)."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import closing
 
 import msgspec
@@ -17,6 +17,8 @@ from ..folder.paths import Paths
 from ..folder.state import MEMORY, load_existing, update_state
 from .link_control import Network, read_links
 from .link_rules import change_rules
+
+FSYNC_SETTING = "storage: {durability: fsync}"
 
 
 class DiskChange(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,6 +58,15 @@ def _require_effect(paths: Paths, network: Network, names: Collection[str]) -> N
             f"the release on {join_names(older)} has no faults of disks; nothing was changed",
             hint=f"{PROGRAM} status   shows how to upgrade the nodes",
         )
+
+
+def warn_of_delays(
+    rules: Iterable[DiskRule | None], durability: str, remedy: str = FSYNC_SETTING
+) -> list[str]:
+    """Return a warning if one of these rules has a delay that can't affect writes."""
+    if durability == "os" and any(rule and rule.delay_ms for rule in rules):
+        return [f"with durability: os, writes do not wait for the delayed syncs; use {remedy}"]
+    return []
 
 
 def inject(

@@ -11,6 +11,7 @@ from typing import Self
 from ...display import counted
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN
 from ...hosting.lifecycle.cleanup import CleanupStack
+from ...hosting.lifecycle.disk_control import warn_of_delays
 from ...hosting.temporary import TemporaryCluster
 from ..report.report import Expectation, Run, write_report
 from .injection.damaged_nodes import DamagedNodes
@@ -90,6 +91,9 @@ class CommandFaults:
 
         self._began_ms = time.monotonic() * 1_000
         self._say(f"{self._scenario.name}, seed {self._seed}")
+        rules = [step.disk for step in self._scenario.steps]
+        for warning in warn_of_delays(rules, self._site.cluster.state.durability):
+            self._say(f"warning: {warning}")
         faults = FaultInjector(
             self._site.cluster,
             random_for_targets(self._seed),

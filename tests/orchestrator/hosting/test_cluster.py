@@ -5,6 +5,7 @@ import os
 import pickle
 import subprocess
 import sys
+import warnings
 from functools import partial
 from pathlib import Path
 
@@ -171,6 +172,23 @@ def test_a_block_undoes_only_its_own_fault_of_a_process(cluster):
 
 
 @pytest.mark.processes
+def test_a_delay_that_writes_do_not_wait_for_causes_a_warning(cluster, raft_cluster):
+    with pytest.warns(
+        UserWarning, match="durability: os.*use storage: {durability: fsync}"
+    ) as seen:
+        cluster.disk("n1", delay_ms=1)
+    assert seen[0].filename == __file__
+    cluster.heal()
+
+    with warnings.catch_warnings(action="error"):
+        with pytest.raises(UserWarning, match=r'mark.raft_cluster\(durability="fsync"\)'):
+            raft_cluster.disk("n1", delay_ms=1)
+        assert not cluster.faults()
+        raft_cluster.disk("one-follower", full=True)
+
+
+@pytest.mark.processes
+@pytest.mark.filterwarnings("ignore:with durability")
 def test_replaced_faults_return_after_a_block(cluster, raft_cluster):
     cluster.link("n1", "n2", delay_ms=1)
     cluster.disk("n1", delay_ms=1)

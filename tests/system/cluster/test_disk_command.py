@@ -47,6 +47,36 @@ def test_faults_overlap_and_outlast_a_replacement(shell, cluster):
     assert "disk of n2: delay 5 ms" in out
 
 
+def test_up_names_the_faults_that_it_leaves_in_force(shell, cluster):
+    assert shell.document("up")["faults"] is None
+    assert "space that its log has reserved" in shell("disk", "n3", "--full")[1]
+    cluster.link("n1", "n2", delay_ms=1)
+    cluster.link("n2", "clients", delay_ms=2)
+    lines = cluster.faults()
+    cluster.stop("all")
+
+    for words in (["up", "--dry-run"], ["up"]):
+        code, out, _ = shell(*words)
+        assert code == 0
+        for line in [*lines, "bin/cluster heal"]:
+            assert line in out
+    faults = shell.document("up")["faults"]
+    assert faults["disks"]["n3"]["full"]
+    assert faults.items() <= shell.document("faults").items()
+
+
+@pytest.mark.parametrize("durability", ["os", "fsync"])
+def test_a_scenario_warns_of_a_delay_that_writes_do_not_wait_for(shell, durability):
+    (shell.folder / "slow.yaml").write_text(
+        f"cluster: {{storage: {{durability: {durability}}}}}\n"
+        "steps: [{at: 0s, disk: n1, delay: 1ms}]"
+    )
+
+    err = shell("chaos", "run", "slow.yaml", "--dry-run")[2]
+
+    assert ("writes do not wait" in err) == (durability == "os")
+
+
 @pytest.mark.usefixtures("cluster")
 def test_bad_values_change_nothing(shell):
     for words in ("n1", "n1 --delay 0ms", "n1 --delay 2m", "n1,n9 --full", "gateway --full"):

@@ -99,7 +99,7 @@ class FaultInjector:
 
     ``record`` is called when a step has taken effect, and when a fault has ended. ``after`` is
     called then too, and for a skipped step. ``run`` starts the command of a step. ``pools`` has
-    the processes of the load, by their selector. Without ``disks``, no step can damage files.
+    the processes of the load, by their selector. Steps that damage files need ``damaged_nodes``.
     """
 
     owner = ""
@@ -265,9 +265,8 @@ class FaultInjector:
         self.undo_all()
         process_control.resume(self.paths, ["paused"])
         change_rules(self.paths, lambda faults: faults.healed(faults.nodes))
-        if (
-            self._damaged_nodes is not None and self._damaged_nodes.damaged
-        ):  # A replacement needs the other nodes.
+        if self._damaged_nodes is not None and self._damaged_nodes.damaged:
+            # A replacement needs the other nodes.
             process_control.start(self.paths, wait=False)
         if failure := self.await_repairs(seconds):
             raise CheckFailed(failure)

@@ -17,7 +17,7 @@ from ....hosting.config.table import TREE, settings_as_text
 from ....hosting.config.validation import SpecReader, parse_file
 from ....hosting.folder.paths import Paths
 from ....hosting.folder.state import MEMORY, load_existing
-from ....hosting.lifecycle.disk_control import require_disk_faults
+from ....hosting.lifecycle.disk_control import require_disk_faults, warn_of_delays
 from ....hosting.lifecycle.link_rules import read_rules
 from ....hosting.selection import observe_for_selectors
 from ....units import format_size
@@ -94,6 +94,7 @@ def admit(
         read_rules(paths)
     if any(step.action == "disk" for step in scenario.steps):
         require_disk_faults(paths)
+        warnings += warn_of_delays((step.disk for step in scenario.steps), state.durability)
     return scenario, warnings
 
 
@@ -186,13 +187,18 @@ def _with_headroom(needed: int, status: Status) -> float:
     return needed + min(needed, _share_bytes(status))
 
 
-def _other_settings(scenario: Scenario, status: Status) -> list[str]:
+def stated_settings(scenario: Scenario) -> dict[str, str]:
+    """Return the settings in the section ``cluster`` of a scenario, as text."""
     reader = SpecReader()
     if (tree := parse_file(scenario.shape.encode(), scenario.name)) is not None:
         reader.section(tree, "cluster", TREE)
+    return settings_as_text(reader.values)
+
+
+def _other_settings(scenario: Scenario, status: Status) -> list[str]:
     running = settings_as_text(status.settings)
     return [
         f"the scenario's {name}: {value} does not apply; the cluster has {running[name]}"
-        for name, value in settings_as_text(reader.values).items()
+        for name, value in stated_settings(scenario).items()
         if running.get(name, value) != value
     ]
