@@ -88,6 +88,10 @@ class Storage(Protocol):
         """How much the file system had left a moment ago."""
 
     @property
+    def ms_since_sync(self) -> float:
+        """How long ago any sync of the log ended. A write to a new segment waits for several."""
+
+    @property
     def is_releasing(self) -> bool:
         """Whether a :meth:`release` is not complete yet."""
 

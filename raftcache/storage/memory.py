@@ -84,6 +84,7 @@ class MemoryLog:
         self.size_bytes = 0
         self.free_bytes = UNLIMITED_BYTES
         self.is_releasing = False
+        self.ms_since_sync = 0.0
         self.failure = None
         self.wanted = True
         self._release = release

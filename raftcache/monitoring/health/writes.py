@@ -20,8 +20,8 @@ from .links import is_cut
 from .model import DiskCondition, NodeHealth
 from .observations import Observation
 
-STALLED_MS: Final = 5_000
-"""A disk is stalled if a write has waited this long. A new segment takes several slow syncs."""
+STALLED_MS: Final = 3_000
+"""A disk is stalled if one sync takes this long. The two syncs of a vote outlast the backoff."""
 UNHEARD_MS: Final = 5_000
 """A follower that has not answered its leader for this long acknowledges no writes.
 

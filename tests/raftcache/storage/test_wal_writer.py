@@ -4,9 +4,11 @@ import os
 import shutil
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from raftcache.storage import files
 from raftcache.storage import wal_writer as module
 from raftcache.storage.wal import Wal, WalBatch
 from raftcache.storage.wal_writer import WalWriter
@@ -29,6 +31,31 @@ class _Waiter:
     def wait_persisted(self, writer: WalWriter, ticket: int) -> None:
         with self._changed:
             assert self._changed.wait_for(lambda: writer.persisted >= ticket, timeout=30)
+
+
+def test_each_sync_of_the_writer_counts_as_progress(tmp_path: Path, monkeypatch) -> None:
+    now = 10
+    monkeypatch.setattr(files, "time", SimpleNamespace(monotonic=lambda: now))
+    make(str(tmp_path))
+    waiter = _Waiter()
+    writer = WalWriter(reopen(str(tmp_path))[0], waiter.notify)
+    ticket = writer.submit(batch(entry(1), term=1))
+    writer.begin()
+    waiter.wait_persisted(writer, ticket)
+    seen = []
+
+    def job():
+        nonlocal now
+        now = 12
+        seen.append(writer.ms_since_sync)
+        files.OS_FILES.sync_directory(str(tmp_path))
+
+    writer.run(job)
+    writer.close(clean=True)
+    now = 13
+    files.OS_FILES.sync_directory(str(tmp_path))  # Another thread's sync is no progress of the log.
+
+    assert [*seen, writer.ms_since_sync] == [2_000, 1_000]
 
 
 def test_batch_is_durable_once_persisted_reaches_its_ticket(tmp_path: Path) -> None:

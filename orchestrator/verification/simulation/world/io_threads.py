@@ -71,6 +71,7 @@ class SimulatedWriter(_IoThread):
         super().__init__(owner)
         self.persisted = 0
         self.queued_bytes = 0
+        self.ms_since_sync = float("inf")  # All syncs of a simulated write end together.
         self.has_room = wal.has_room
         self.size_bytes = wal.size_bytes
         self.failure: DiskFailed | None = None
