@@ -17,8 +17,10 @@ _HAS_VARARGS: Final = 4
 
 def raise_if_interruption(error: BaseException) -> None:
     """Raise a caught exception again if it comes from a signal handler."""
-    frames = []
     entry = error.__traceback__
+    if entry is None or entry.tb_next is None:  # a handler would have added its own frame
+        return
+    frames = []
     while entry is not None:
         frames.append(entry.tb_frame)
         entry = entry.tb_next

@@ -87,6 +87,14 @@ class RoundTrip:
     """The timeout of the client."""
     last_ms: float | None = None
     """None: no node has answered yet."""
+    shortest_ms: float = math.inf
+    """An upper bound for the delay of the link, which neither load nor an election raises."""
+
+    def record(self, taken_ms: float) -> None:
+        """Record how long a request took."""
+        self.last_ms = taken_ms
+        if taken_ms < self.shortest_ms:  # noqa: PLR1730 - faster than min(), in every call
+            self.shortest_ms = taken_ms
 
     def extend(self, limit_ms: float) -> float:
         """Return a limit for a fast link plus the delay of this link, up to the timeout."""

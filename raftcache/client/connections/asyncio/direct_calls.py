@@ -172,7 +172,8 @@ class AsyncDirectCalls:
         routing = self._routing
         now = now_ms()
         routing.on_contact(attempt.connection.endpoint, outcome.leader, now, through_leader=True)
-        routing.nodes.round_trip.last_ms = taken_ms = now - attempt.sent_ms
+        taken_ms = now - attempt.sent_ms
+        routing.nodes.round_trip.record(taken_ms)
         if numbered is not None or attempt.spec.kind is _READ:
             routing.response_times.learn(max(0, taken_ms - attempt.work_ms))
 

@@ -190,7 +190,8 @@ class Driver:
             attempt.numbers.settle()
             self._spare_numbers, attempt.numbers = attempt.numbers, None
         if is_sent:
-            routing.nodes.round_trip.last_ms = taken_ms = now_ms() - now
+            taken_ms = now_ms() - now
+            routing.nodes.round_trip.record(taken_ms)
             if kind is not _MUTATION:
                 routing.response_times.learn(taken_ms - work if taken_ms > work else 0.0)
         return is_sent

@@ -207,6 +207,9 @@ class BlockingTransport:
         )
         endpoint = step.endpoint
         answer_by_ms = step.answer_by_ms
+        if self._close_if_ended(endpoint) and call.may_skip(endpoint):
+            call.settle(now_ms(), routing.NotSent("connection lost", is_pending=True), endpoint)
+            return None
         self._make_room(endpoint)
         try:
             connection = self._connection(endpoint)
@@ -359,14 +362,23 @@ class BlockingTransport:
             connection.close()
         return call.settle(now_ms(), outcome, connection.endpoint)
 
+    def _close_if_ended(self, endpoint: str) -> bool:
+        """Close the idle connection to a node if it has ended, and return whether it has."""
+        connection = self.take(endpoint)
+        if connection is None:
+            return False
+        if not connection.has_ended():
+            self.put_back(connection)
+            return False
+        if self.routing.key is not None:
+            connection.failure()  # After a failed handshake, the next one uses another key.
+        connection.close()
+        return True
+
     def _connection(self, endpoint: str) -> Connection:
         """Take the connection to a node, or open one."""
+        self._close_if_ended(endpoint)
         connection = self.take(endpoint)
-        if connection is not None and connection.has_ended():
-            if self.routing.key is not None:
-                connection.failure()  # After a failed handshake, the next one uses another key.
-            connection.close()
-            connection = None
         if connection is None:
             context = self._context.started()
             connection = Connection(context, endpoint, self._cancel_fd(), self.routing.key)

@@ -97,8 +97,9 @@ class Connection:
         self._connect_by_ms = now_ms() + _CONNECT_MS
         self._opened_ms = now_ms()
         self._was_ready = False
-        descriptors.require(descriptors.FOR_CONNECTION)
         self._had_few_descriptors = not descriptors.are_free(descriptors.FEW)
+        if self._had_few_descriptors:
+            descriptors.require(descriptors.FOR_CONNECTION)
         self._dealer = context.socket(zmq.DEALER)
         self._monitor: zmq.Socket[bytes] | None = None
         self._generation = generation()

@@ -2,11 +2,14 @@
 
 import subprocess
 import sys
+from contextlib import nullcontext
 
 import pytest
+import zmq
 
 from raftcache.client import Unreachable
 from raftcache.client.connections.shared import descriptors
+from raftcache.client.connections.shared.connection import Connection
 from tests.support.clients import connected
 from tests.support.memory_node import MemoryNode
 from tests.support.node_scripts import what_is_open
@@ -45,6 +48,26 @@ def test_reconnection_names_the_cause_and_succeeds_later(kind, store, node, monk
         monkeypatch.undo()
         store.trouble = lambda _node, _request: False
         assert client.get("k") is None
+
+
+@pytest.mark.parametrize(
+    "free", [descriptors.FOR_CONNECTION - 1, descriptors.FOR_CONNECTION, descriptors.FEW]
+)
+def test_a_connection_counts_scattered_descriptors_exactly(free, node, monkeypatch):
+    def get_inheritable(number):
+        checked.append(number)
+        if number in range(0, 7 * free, 7):
+            raise OSError
+
+    checked = []
+    monkeypatch.setattr(descriptors, "descriptor_limit", lambda: 256)
+    monkeypatch.setattr(descriptors.os, "get_inheritable", get_inheritable)
+    is_enough = free >= descriptors.FOR_CONNECTION
+    with zmq.Context() as context, nullcontext() if is_enough else pytest.raises(zmq.ZMQError):
+        Connection(context, node.endpoint).close()
+
+    if free == descriptors.FEW:
+        assert len(checked) == len(set(checked)), "one count is enough"
 
 
 def test_clients_share_the_threads_of_libzmq_until_the_last_one_is_closed(node):
