@@ -87,17 +87,18 @@ def run_simulate(call: CommandCall) -> int:
     that all nodes reach the same state, and that the history is linearizable. A seed that fails is
     reduced to fewer faults, and printed with the command that repeats it. Profiles: swarm (any
     faults), frequent_faults, no_faults, snapshots (fewer faults, many snapshots), reconfiguration
-    (membership and leadership changes), points (only crashes at chosen steps), and read_lease
-    (elections during read leases). These profiles test times to live: real_time (reboots and wrong
-    clocks), and sleep (suspended hosts beside other faults). These profiles add permanent learners:
-    learners, learners_read_lease and learners_real_time. These profiles inject one group of faults
-    each: process, link, leader, disk, directory, member and operator. These profiles test limits:
-    small_limits, full_cache, reserves (locks and workers in a full cache), overload (too many
-    clients), and bounded (heavy writes, a finite disk). These profiles choose what clients use:
-    sessions, watch, admin_writes (compactions and reports of backups), edits (appends, copies,
-    groups and WATCH tokens), jobs (a work queue), collections (with tiny pages), consumer_groups,
-    scripts (write barriers and flushes), and transactions (large transactions). Exit codes: 0 all
-    guarantees held; 1 a guarantee was violated; 64 usage; 130 interrupted.
+    (membership and leadership changes), points (only crashes at chosen steps), slow_elections (all
+    disks or links stay slow), and read_lease (elections during read leases). These profiles test
+    times to live: real_time (reboots and wrong clocks), and sleep (suspended hosts beside other
+    faults). These profiles add permanent learners: learners, learners_read_lease and
+    learners_real_time. These profiles inject one group of faults each: process, link, leader, disk,
+    directory, member and operator. These profiles test limits: small_limits, full_cache, reserves
+    (locks and workers in a full cache), overload (too many clients), and bounded (heavy writes, a
+    finite disk). These profiles choose what clients use: sessions, watch, admin_writes (compactions
+    and reports of backups), edits (appends, copies, groups and WATCH tokens), jobs (a work queue),
+    collections (with tiny pages), consumer_groups, scripts (write barriers and flushes), and
+    transactions (large transactions). Exit codes: 0 all guarantees held; 1 a guarantee was
+    violated; 64 usage; 130 interrupted.
 
     Examples:
         bin/cluster simulate                     # one minute on all cores

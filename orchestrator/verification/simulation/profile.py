@@ -3,6 +3,7 @@
 import msgspec
 
 from raftcache.node.snapshots.setup import SnapshotSizes
+from raftcache.raft.election_timeout import BACKOFF_MS_MAX
 from raftcache.raft.types import RaftOptions
 from raftcache.settings import DEFAULTS, Durability, Eviction, Limits, ReadLease
 from raftcache.sizing import Sizing
@@ -86,6 +87,10 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The probability that messages on a link are reordered."""
     late_us: int = 50_000
     """How late duplicates and reordered messages arrive."""
+    steady_disk_us: int = 0
+    """At the end, the leader is lost while every sync has this delay; see ``slow_elections``."""
+    steady_link_us: int = 0
+    """The same for every message between nodes."""
 
     detect: int = 0
     """The probability that a node notices by a lost connection that a process has ended."""
@@ -148,6 +153,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
             heartbeat_ticks=self.heartbeat_ticks,
             election_ticks_min=self.election_ticks_min,
             election_ticks_max=self.election_ticks_max,
+            backoff_ticks_max=BACKOFF_MS_MAX // self.tick_ms,
             append_bytes_max=self.append_bytes,
         )
 

@@ -22,7 +22,7 @@ from .nemesis.all_faults import (
     TIME_FAULTS,
 )
 from .nemesis.crash_points import NEEDS, POINTS
-from .profile import Profile
+from .profile import CALM, Profile
 from .workload.requests import PLAIN_KEYS, SESSION_KEYS
 
 _STATE_LOSSES = ("lose_state",) * 4
@@ -99,8 +99,17 @@ def draw_swarm(random: Random) -> Profile:
     keeps_time = drawn.clock_rates in _LEASE_RATES and _CLOCK_FAULTS.isdisjoint(drawn.faults)
     if keeps_time and random.random() < 0.6:
         faults = (*drawn.faults, *LEASE_FAULTS)
-        return msgspec.structs.replace(drawn, read_lease="always", faults=faults)
-    return drawn
+        drawn = msgspec.structs.replace(drawn, read_lease="always", faults=faults)
+    # With a narrower range of timeouts than the shipped one, slow votes split too often.
+    is_slow = drawn.election_ticks_max == CALM.election_ticks_max and random.random() < 0.25
+    return _with_steady_delay(drawn, random) if is_slow else drawn
+
+
+def _with_steady_delay(profile: Profile, random: Random) -> Profile:
+    """Let all disks or all links be slow at the end of the run, by up to a second."""
+    field = random.choice(("steady_disk_us", "steady_link_us"))
+    delay_ms = random.choice((1_000, random.randint(200, 1_000), random.randint(200, 400)))
+    return _replaced(profile, random, {field: delay_ms * 1_000})
 
 
 def draw_frequent_faults(random: Random) -> Profile:
@@ -426,6 +435,12 @@ PROFILES: Final[dict[str, Draw]] = {
     ),
     "learners_real_time": _with_learners(
         "real_time", ("learner_outage", "shut_down_all"), sessions=1
+    ),
+    "slow_elections": _variant(
+        lambda random: _with_steady_delay(Profile(events=500), random),
+        nodes=one_of(3, 3, 4, 5, 5),
+        detect=one_of(0, 1000),
+        read_lease=one_of("never", "always"),
     ),
     "overload": draw_overload,
     "bounded": draw_bounded,

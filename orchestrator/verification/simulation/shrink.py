@@ -22,6 +22,7 @@ _PROBABILITIES = ("loss", "duplicate", "reorder", "bulk_loss", "slow_disk")
 _UNIMPORTANT: tuple[dict[str, Any], ...] = (
     dict.fromkeys(_PROBABILITIES, 0),
     *({name: 0} for name in _PROBABILITIES),
+    {"steady_disk_us": 0, "steady_link_us": 0},
     {"clock_rates": [1000]},
     {"snapshot_log_bytes": NEVER_BYTES},
     *(

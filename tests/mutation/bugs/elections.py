@@ -5,6 +5,7 @@ from orchestrator.verification.demo.lessons import catalogue as lessons
 from ..bug import Edit, bug
 
 _ELECTION = "raftcache.raft.election"
+_BACKED_OFF = "raftcache.raft.election_timeout:backed_off"
 _CORE = "raftcache.raft.core"
 _ROLES = "raftcache.raft.roles"
 _TRANSFER = "raftcache.raft.transfer"
@@ -147,6 +148,39 @@ ELECTION_BUGS = (
             "        state.options.election_ticks_min, state.options.election_ticks_max\n"
             "    )",
             "state.options.election_ticks_min",
+        ),
+    ),
+    bug(
+        "has no backoff",
+        "§5.6: the timeout must outlast an election",
+        Edit(_BACKED_OFF, "state.terms_without_leader - 1", "0"),
+    ),
+    bug(
+        "gives a new leader no backoff",
+        "thesis §6.2: a leader steps down only if a majority could have answered",
+        Edit(
+            f"{_ELECTION}:_check_quorum",
+            "backed_off(state, state.options.election_ticks_max)",
+            "state.options.election_ticks_max",
+        ),
+    ),
+    bug(
+        "begins the backoff before an election has failed",
+        "the first retry comes after the configured timeout",
+        Edit(_BACKED_OFF, "state.terms_without_leader - 1", "state.terms_without_leader"),
+    ),
+    bug(
+        "keeps the backoff when it follows a leader",
+        "the configured timeouts return once a leader works",
+        Edit(f"{_ROLES}:follow_leader", "state.terms_without_leader = 0", "pass"),
+    ),
+    bug(
+        "keeps the backoff after a commit",
+        "the configured timeouts return once a leader works",
+        Edit(
+            "raftcache.raft.replication:rule_advance_commit_index",
+            "state.terms_without_leader = 0",
+            "pass",
         ),
     ),
     bug(

@@ -6,6 +6,7 @@ product's own counting. They fail where a rule is broken, before any damage show
 
 from collections.abc import Callable
 
+from raftcache.raft.election_timeout import backed_off
 from raftcache.raft.messages import (
     Message,
     PreVoteResponse,
@@ -24,7 +25,7 @@ LATE_TICKS = 2
 """How much older a decision may be than the state after its turn."""
 TIMEOUTS_MAX = 2
 """A leader without contact to a majority must step down within this many of its longest election
-timeouts."""
+timeouts. Until its first commit, one of them has the backoff of its election."""
 TRANSFER_TIMEOUTS_MAX = 3
 DRAWS_MIN = 16
 SPREAD_MIN = 5
@@ -82,6 +83,7 @@ class Elections:
         self._timeouts.add(state.election_timeout_ticks)
         self._draws += known.role is None or (role != known.role and state.role in CANDIDATES)
         known.role = role
+        _check_backoff(process)
         if state.role is not Role.LEADER:
             known.leads_since = None
             known.transfer = None
@@ -129,11 +131,30 @@ class Elections:
         return disk is not None and disk.votes.get(term) == candidate
 
 
+def _check_backoff(process: Process) -> None:
+    """Check that the timeout at most doubles with each term that has ended without a leader."""
+    known = process.history
+    state = process.server.raft.state
+    is_led = state.leader_id is not None and state.commit_index >= state.term_start_index
+    if is_led and known.led_term < state.current_term:
+        known.led_term, known.led_since = state.current_term, process.ticks
+    since = max(known.led_term, process.recovered.hard_state.current_term)
+    failed = max(0, state.current_term - since - 1)
+    configured = state.options.election_ticks_max
+    allowed = max(configured, min(configured << failed, state.options.backoff_ticks_max))
+    ticks = backed_off(state, configured)
+    assert ticks <= allowed, f"backs off too far: to {ticks} ticks after {failed} failed elections"
+    # A commit ends the backoff at once, but a leader checks its quorum only at its next tick.
+    if ticks > configured or process.ticks > known.led_since + LATE_TICKS:
+        known.backoff_ticks = ticks - configured
+
+
 def _check_contact(process: Process) -> None:
     """Check that a leader without contact to a majority steps down (thesis §6.2)."""
     state = process.server.raft.state
     leads_since = process.history.leads_since
     oldest = process.ticks - TIMEOUTS_MAX * state.options.election_ticks_max
+    oldest -= process.history.backoff_ticks
     if leads_since is None or leads_since[1] > oldest:
         return
     has_quorum = have_majority(

@@ -1,15 +1,17 @@
 """Checks that a healed majority makes progress, and that all nodes agree in the end.
 
 With a majority that can communicate, there must be a leader and a committed write within ten
-election timeouts. It may take longer only where a majority must first receive a snapshot. Then
-membership changes must finish, and hosts that are no members any more are retired. Every
-running member must report the true leader, and be ready.
+election timeouts. A timeout that has backed off counts as one; ``invariants.elections`` checks its
+length. It may take longer only where a majority must first receive a snapshot. Then membership
+changes must finish, and hosts that are no members any more are retired. Every running member must
+report the true leader, and be ready.
 """
 
 from random import Random
 
 from raftcache.common.text.names import name_of
 from raftcache.node.maintenance.clock_gap import DISAGREEMENT_WAIT_MS
+from raftcache.raft.election_timeout import backed_off
 from raftcache.status import Leader
 
 from ..cluster import SimulatedCluster, is_quiet
@@ -141,14 +143,16 @@ def _expect_progress(cluster: SimulatedCluster, left_out: list[str]) -> None:
     while cluster.scheduler.now_ms < end_ms:
         if _waits_for_snapshot(cluster):
             end_ms = min(last_ms, cluster.scheduler.now_ms + within_ms)
+        backoff_ms = _backoff_ms(cluster, names, timeout_ms + profile.tick_ms)
+        end_ms, last_ms = end_ms + backoff_ms, last_ms + backoff_ms
         calls = [
             cluster.request(name, "set", key="progress", value="made", timeout_ms=timeout_ms)
             for name in names
         ]
         round_end_ms = min(end_ms, cluster.scheduler.now_ms + timeout_ms + profile.tick_ms)
-        while cluster.scheduler.now_ms < round_end_ms and not _any_ok(calls):
+        while cluster.scheduler.now_ms < round_end_ms and not any_ok(calls):
             assert cluster.scheduler.step(), "no node of the healed majority runs any more"
-        if _any_ok(calls):
+        if any_ok(calls):
             return
     raise AssertionError(
         f"a healed majority makes progress within {TIMEOUTS_MAX} election timeouts "
@@ -156,7 +160,16 @@ def _expect_progress(cluster: SimulatedCluster, left_out: list[str]) -> None:
     )
 
 
-def _any_ok(calls: list[SimulatedCall]) -> bool:
+def _backoff_ms(cluster: SimulatedCluster, names: list[str], duration_ms: int) -> int:
+    """Return the part of a duration that is due to the backoff: half, if a timeout has doubled."""
+    ticks = cluster.profile.election_ticks_max
+    states = [process.server.raft.state for process in cluster.running if process.name in names]
+    longest = max((backed_off(state, ticks) for state in states), default=ticks)
+    return duration_ms * (longest - ticks) // longest
+
+
+def any_ok(calls: list[SimulatedCall]) -> bool:
+    """Return whether one of these writes shows that the cluster makes progress."""
     # To refuse a write because the cache is full, a leader must have a quorum.
     return any(call.done and call.outcome in {"ok", "over_quota/no"} for call in calls)
 

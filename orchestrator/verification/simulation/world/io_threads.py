@@ -42,7 +42,7 @@ class _IoThread:
         self.paused = False
         """True: the disk hangs; nothing is finished until :meth:`resume`."""
         self._owner = owner
-        self._profile = owner.profile
+        self.profile = owner.profile
         self._busy = False
 
     def resume(self) -> None:
@@ -153,7 +153,7 @@ class SimulatedWriter(_IoThread):
 
     def end_faults(self) -> None:
         """Be fast from now on, for the present write too."""
-        self._profile = CALM
+        self.profile = CALM
         self.resume()
         if self._finish is not None:
             self._finish_after(1)
@@ -196,8 +196,8 @@ class SimulatedWriter(_IoThread):
         self.overwrites = _overwrites(group, self.wal.last_index)
         self._owner.point("write", group)
         self.wal.write(group)
-        duration_us = self._owner.random.randint(*self._profile.disk_us)
-        if self._owner.random.randrange(1000) < self._profile.slow_disk:
+        duration_us = self._owner.random.randint(*self.profile.disk_us)
+        if self._owner.random.randrange(1000) < self.profile.slow_disk:
             duration_us *= SLOW_FACTOR
         self._finish = lambda: self._sync(group, size)
         self._finish_after(duration_us)
@@ -307,7 +307,7 @@ class SimulatedWorker(_IoThread):
     def _start_soon(self) -> None:
         if self._jobs and not self._busy and not self.paused:
             self._busy = True
-            self._owner.after(self._owner.random.randint(*self._profile.job_us), self._run)
+            self._owner.after(self._owner.random.randint(*self.profile.job_us), self._run)
 
     def _run(self) -> None:
         self._busy = False

@@ -51,6 +51,12 @@ class ProcessHistory:
     role: tuple[Term, Role] | None = None
     leads_since: tuple[Term, int] | None = None
     """If the node leads: the term, and the tick since when."""
+    led_term: Term = 0
+    """The last term in which the node followed a leader, or committed an entry as the leader."""
+    led_since: int = 0
+    """The tick at which it first did so in that term."""
+    backoff_ticks: int = 0
+    """What the backoff adds to its longest election timeout."""
     transfer: tuple[ServerId, int] | None = None
     """The target of its leadership transfer, and the tick since when."""
     removed_at: int | None = None
