@@ -8,7 +8,8 @@ So a usual limit starts again whenever a command sees an election that can succe
 import time
 from collections.abc import Callable, Iterator
 
-from raftcache.monitoring.health.disks import is_stalling
+from raftcache.monitoring.health.disks import STALLING_DELAY_MS
+from raftcache.monitoring.health.writes import stores_votes
 
 from ...progress import Deadline
 from .view import ClusterView
@@ -28,7 +29,9 @@ def is_electing(view: ClusterView) -> bool:
     term does not count, because it steps down as soon as it hears of the later term (§5.1).
     """
     diagnosis, statuses, disks = view.diagnose(), view.reported, view.disk_faults
-    able = [name for name in diagnosis.can_vote if not is_stalling(disks.get(name, {}))]
+    able = [name for name in diagnosis.can_vote if stores_votes(diagnosis.nodes[name])]
+    # An injected stall is known before the node notices it.
+    able = [name for name in able if disks.get(name, {}).get("delay_ms", 0) < STALLING_DELAY_MS]
     terms = {name: statuses[name].term or 0 for name in able}
     latest = max(terms.values(), default=0)
     leaderless = [name for name in able if not statuses[name].leader or terms[name] < latest]

@@ -61,6 +61,11 @@ def disk_condition(node: Observation) -> DiskCondition:
     return "slow" if node.has_alarm(Alarm.SLOW_DISK) else ""
 
 
+def stores_votes(node: Observation) -> bool:
+    """Return whether a node that answers can store a vote. A full log has a reserve for votes."""
+    return disk_of(node).write_ms < STALLED_MS and not node.awaits_files
+
+
 class WriteQuorum:
     """The voters that could store a write of this leader, or else of the next leader."""
 
@@ -90,10 +95,9 @@ class WriteQuorum:
 
     @property
     def can_elect(self) -> bool:
-        """Whether a majority can store its votes. A full log has a reserve for them."""
+        """Whether a majority can store its votes."""
         nodes = [self._diagnosis.nodes[name] for name in self._diagnosis.can_vote]
-        voting = [node for node in nodes if disk_of(node).write_ms < STALLED_MS]
-        return self._diagnosis.can_elect([node.id for node in voting if not node.awaits_files])
+        return self._diagnosis.can_elect([node.id for node in nodes if stores_votes(node)])
 
     def explain(self) -> str:
         """Name the voters that can't store, with the causes."""
