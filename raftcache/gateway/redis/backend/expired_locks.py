@@ -15,10 +15,16 @@ from raftcache.gateway.redis.commands.plans import Plan, Results, condition
 
 from .backend import Backend
 from .batches import failure_of
+from .command_queue import Lane
 from .context import CommandContext
 
 LATE_SECONDS: Final = 1.0
 """Faster replies are not checked, because a very short time to live ends during any commit."""
+
+
+def is_late(context: CommandContext) -> bool:
+    """Return whether commands have waited for so long that their locks may need a check."""
+    return monotonic() - context.started_at > LATE_SECONDS
 
 
 async def repeat(
@@ -94,4 +100,7 @@ async def _exists(backend: Backend, plan: Plan, revision: int, context: CommandC
     is_not_newer: Condition = {"key": key, "field": "create_rev", "cmp": "<", "to": revision + 1}
     conditions = [condition(key, "exists", True), is_not_newer]
     check: Operation = {"op": "group", "compare": conditions, "do": []}
-    return (await backend.request(check, context))["succeeded"]
+    # After a stall, thousands of locks are late at once. Their checks can share a request,
+    # unlike other groups of reads, because they return no data that could fill its reply.
+    [result] = await backend.execute([check], context, Lane.READS)
+    return result["succeeded"]

@@ -7,7 +7,6 @@ revision its key was created, and whether a script has changed that key afterwar
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable
-from time import monotonic
 
 from raftcache.client.raw import Operation
 from raftcache.gateway.redis.backend import expired_locks
@@ -50,7 +49,7 @@ async def repeat_expired(
     context: CommandContext,
 ) -> None:
     """Acquire the expired locks among the transactions again, and replace their outcomes."""
-    if monotonic() - context.started_at <= expired_locks.LATE_SECONDS:
+    if not expired_locks.is_late(context):
         return
 
     async def update(position: int, transaction: ScriptTransaction) -> None:

@@ -1,10 +1,14 @@
 """``SET NX`` does not grant a lock that has expired while its reply was delayed."""
 
+import math
 import re
 import time
+from unittest.mock import patch
 
 import pytest
 
+from raftcache.gateway.redis.backend import expired_locks
+from raftcache.gateway.redis.execution.pipeline import Pipeline
 from tests.support.lua import needs_lua
 from tests.support.redis_cluster import JOBS, OK, is_write, mentions, read, run, send
 
@@ -91,6 +95,77 @@ def test_a_lock_that_cannot_be_checked_is_uncertain(cluster):
 
     assert cluster.advance_until_reply(cluster.wire).startswith(b"-UNCERTAIN")
     assert cluster.wire.read() == ONE
+
+
+def stall(cluster, database, pipelines, meanwhile):
+    """Apply the first write of the pipelines, and answer it after 3 s. Return all replies."""
+    wires = [cluster.connect(database) for _ in pipelines]
+    with cluster.losing_majority_after_a_write():
+        counts = []
+        # The gateway stands still, so it finds the commands of all connections at once.
+        cluster.advance(0, lambda: counts.extend(map(send, wires, pipelines)))
+    cluster.advance(3)
+    meanwhile()
+    cluster.forget_requests()
+    cluster.recover()
+    return [reply for replies in map(read, wires, counts) for reply in replies]
+
+
+@pytest.mark.parametrize(
+    ("database", "connections", "ttl", "key_bytes"),
+    [
+        (0, 1, "EX 2", 2),
+        (0, 60, "PX 2000", 2),
+        (JOBS, 1, "PX 2000", 2),
+        (JOBS, 60, "EX 2", 2),
+        (0, 20, "EX 2", 2_048),
+    ],
+)
+def test_late_locks_share_requests_and_each_gets_its_own_reply(
+    cluster, database, connections, ttl, key_bytes
+):
+    names = [str(number).zfill(key_bytes) for number in range(60)]
+    keys = [f"redis/{database}/{name}".encode() for name in names]
+    locks = [f"SET {name} 1 NX {ttl}" for name in names]
+    each = len(locks) // connections
+    pipelines = ["; ".join(locks[start : start + each]) for start in range(0, len(locks), each)]
+
+    def expire_two_of_three_and_take_one():
+        for expired, taken in zip(keys[1::3], keys[2::3], strict=True):
+            for key in (expired, taken):
+                cluster.store.ask("set_deadline", key=key, ttl_ms=0, if_ttl=True)
+            cluster.store.ask("set", key=taken, value=b"1")
+
+    replies = stall(cluster, database, pipelines, expire_two_of_three_and_take_one)
+
+    assert replies == [OK, OK, NIL] * 20
+    assert sorted(cluster.names) == names
+    assert cluster.node.count_distinct(0) < 20
+
+
+def test_an_expired_lock_that_no_longer_fits_fails_alone(cluster):
+    with cluster.losing_majority_after_a_write():
+        count = send(cluster.wire, "; ".join(f"SET {name} 1 NX EX 2" for name in "abc"))
+    cluster.advance(3)
+    for key in cluster.store.values:
+        cluster.store.ask("delete", key=key)
+    first = cluster.writes[0]["seq"]
+    cluster.refuse(lambda sent: sent.get("seq", 0) > first and mentions("b")(sent), "over_quota")
+
+    assert [reply.split()[0] for reply in read(cluster.wire, count)] == [b"+OK", b"-OOM", b"+OK"]
+    assert sorted(cluster.names) == ["a", "c"]
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+def test_a_lock_that_is_answered_in_time_takes_the_fast_path(cluster, monkeypatch, database):
+    wire = cluster.connect(database)
+    monkeypatch.setattr(expired_locks, "LATE_SECONDS", math.inf)
+    with patch.object(
+        Pipeline, "_on_outcome", autospec=True, side_effect=Pipeline._on_outcome
+    ) as general_path:
+        assert run(wire, LOCK) + run(wire, LOCK) == [OK, NIL]
+
+    general_path.assert_not_called()
 
 
 def script(*commands):
