@@ -3,6 +3,8 @@
     benchmarks/run cost [COMMIT] [--calls 200] [--no-strace]
 
 One caller makes gets, sets, and sets into a full cache, with Client and through the Redis gateway.
+It also takes Redis locks with SET NX EX.
+
 The clock of the processes is stopped, so timers add nothing. In two further rows it advances by 2
 and by 20 ms after each set, which adds the work at ticks and heartbeats. The counts of bytecodes
 and event loop iterations are reproducible even on a busy host. System calls and context switches
@@ -35,17 +37,23 @@ Costs: TypeAlias = dict[tuple[str, str], Cost]
 def measure(name: str, checkout: Path, calls: int, *, strace: bool) -> Costs:
     """Count each operation that a version has."""
     costs: Costs = {}
+
+    def count(protocol: str, operation: str, words: str) -> None:
+        title = PROTOCOLS[protocol] + words
+        print(f"{name}: {title}", file=sys.stderr)
+        for role, cost in cluster.count(protocol, operation, calls, strace=strace).items():
+            costs[title, role] = cost
+
     print(f"{name}: starting a cluster", file=sys.stderr)
     with CountedCluster(name, checkout) as cluster:
         for operation, words in OPERATIONS.items():
             if operation == "set-new":
                 costs |= _sets_with_timers(cluster, calls)
+                if "redis" in cluster.protocols:
+                    count("redis", "lock", "SET NX EX")
                 cluster.ask("fill")
             for protocol in cluster.protocols:
-                title = PROTOCOLS[protocol] + words
-                print(f"{name}: {title}", file=sys.stderr)
-                for role, cost in cluster.count(protocol, operation, calls, strace=strace).items():
-                    costs[title, role] = cost
+                count(protocol, operation, words)
     return costs
 
 

@@ -40,6 +40,10 @@ class RedisConnection:
         """Write a key."""
         self._call(b"+OK\r\n", b"SET", key.removeprefix(PREFIX), value, b"EX", b"%d" % ttl)
 
+    def lock(self, key: bytes, value: bytes, *, ttl: int) -> None:
+        """Write a key on the condition that it does not exist."""
+        self._call(b"+OK\r\n", b"SET", key.removeprefix(PREFIX), value, b"NX", b"EX", b"%d" % ttl)
+
     def _call(self, expected: bytes, *words: bytes) -> None:
         parts = [b"$%d\r\n%b\r\n" % (len(word), word) for word in words]
         self._socket.sendall(b"*%d\r\n%b" % (len(words), b"".join(parts)))
@@ -72,13 +76,16 @@ class Caller:
                 return
 
     def call(self, protocol: str, operation: str, times: str) -> None:
-        """Read existing keys (``get``), replace them (``set``), or write new ones (``set-new``)."""
+        """Use existing keys (``get``, ``set``), or write new ones (``set-new``, ``lock``)."""
         connection = self._connections[protocol]
-        numbers = self._new if operation == "set-new" else self._old
+        numbers = self._new if operation in ("set-new", "lock") else self._old
         for _ in range(int(times)):
             if operation == "get":
                 value = connection.get(_key(next(numbers)))
                 assert value == VALUE, "the key exists"
+            elif operation == "lock":
+                assert isinstance(connection, RedisConnection), "only Redis has this command"
+                connection.lock(_key(next(numbers)), VALUE, ttl=TTL_SECONDS)
             else:
                 connection.set(_key(next(numbers)), VALUE, ttl=TTL_SECONDS)
 

@@ -18,7 +18,7 @@ def test_the_same_work_has_the_same_count_and_timers_count_when_the_clock_advanc
 
     costs = cost.measure("working tree", ROOT, calls=5, strace=True)
 
-    assert len(costs) == 8 * 3
+    assert len(costs) == 9 * 3
     for (title, role), counted in costs.items():
         if title.endswith("get") and role == "followers":  # The leader has a read lease.
             assert (counted.bytecodes, counted.iterations) == (0, 0)
@@ -27,6 +27,7 @@ def test_the_same_work_has_the_same_count_and_timers_count_when_the_clock_advanc
     for title, role in (("set", "client"), ("Redis set", "gateway")):
         same = pytest.approx(costs[title, role].bytecodes, rel=0.03)
         assert costs[f"{title}, full cache", role].bytecodes == same
+    assert costs["Redis SET NX EX", "gateway"].bytecodes > costs["Redis set", "gateway"].bytecodes
     assert costs["set, full cache", "leader"].bytecodes > costs["set", "leader"].bytecodes
     for role in ("leader", "followers"):
         stopped, busy, light = (costs[f"set{n}", role] for n in ("", " every 2 ms", " every 20 ms"))
