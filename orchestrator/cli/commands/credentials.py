@@ -7,6 +7,7 @@ from raftcache.common.text.program import PROGRAM_NAME
 from ...display import shell_word
 from ...errors import UsageError
 from ...hosting.credentials import CLUSTER, CredentialFolder
+from ...hosting.folder.paths import Paths
 from ..command import CommandCall, argument, command, switch
 
 _FOLDER = argument("folder", metavar="DIR", type=Path, help="the folder with the credentials")
@@ -18,6 +19,20 @@ def _names(text: str) -> list[str]:
     if not all(names):
         raise ValueError("names of nodes are separated by commas, such as n1,n2,n3")
     return names
+
+
+def _is_read_by_nodes(folder: CredentialFolder) -> bool:
+    """Return whether this is the folder of a cluster on one host, whose nodes need no copies."""
+    path = folder.path.resolve()
+    paths = Paths(path.parent, None)
+    return path == paths.credentials and paths.cluster_json.exists()
+
+
+def _effect_on_nodes(folder: CredentialFolder, effect: str) -> str:
+    """Return when the nodes apply a change of `trusted.json`, and whether to copy it first."""
+    if _is_read_by_nodes(folder):
+        return f"running nodes {effect} within a second"
+    return f"copy trusted.json to all nodes: they {effect} within a second"
 
 
 @command(
@@ -68,7 +83,7 @@ def run_credentials_add(call: CommandCall) -> None:
     else:
         path = folder.add_client(options.name, options.role or "write")
     call.console.say(f"created {path}")
-    call.console.say("copy trusted.json to all nodes: they accept it within a second")
+    call.console.say(_effect_on_nodes(folder, "accept it"))
     call.console.document(file=str(path))
 
 
@@ -86,7 +101,13 @@ _ADVICE = {
     ("cluster", "removed"): "copy trusted.json to all nodes, and their files to all clients",
 }
 """What to do afterwards, by the kind of the credential and the step."""
-_REFUSED = "copy trusted.json to all nodes: they refuse the credential within a second"
+_UPDATE_COPIES = "if a client uses a copy of its file, update that copy"
+_LOCAL_ADVICE = dict.fromkeys(_ADVICE, _UPDATE_COPIES) | {
+    ("node", "added"): "the node reads its file from this folder",
+    ("cluster", "used"): "restart the nodes one by one",
+}
+"""The same, if the nodes read the folder itself."""
+_REFUSE = "refuse the credential"
 
 
 @command(
@@ -112,7 +133,8 @@ def run_credentials_replace(call: CommandCall) -> None:
     step = folder.replace(options.name, proceed=options.proceed)
     kind = "node" if options.name in folder.trusted.nodes else "client"
     kind = CLUSTER if options.name == CLUSTER else kind
-    advice = _ADVICE.get((kind, step), _REFUSED)
+    next_steps = _LOCAL_ADVICE if _is_read_by_nodes(folder) else _ADVICE
+    advice = next_steps.get((kind, step)) or _effect_on_nodes(folder, _REFUSE)
     call.console.say(_DONE[step].format(name=options.name))
     call.console.say(advice)
     if options.name == CLUSTER and step != "used":
@@ -142,7 +164,7 @@ def run_credentials_revoke(call: CommandCall) -> None:
     folder = CredentialFolder(call.options.folder)
     path = folder.revoke(call.options.name)
     call.console.say(f"revoked the credential of {call.options.name}, and deleted {path}")
-    call.console.say(_REFUSED)
+    call.console.say(_effect_on_nodes(folder, _REFUSE))
     call.console.document(name=call.options.name, file=str(path))
 
 

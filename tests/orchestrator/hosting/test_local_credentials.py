@@ -2,6 +2,7 @@
 
 import pytest
 
+from orchestrator.cli import main
 from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.credentials import CredentialFolder
@@ -78,6 +79,21 @@ def test_a_lost_credential_of_the_owner_is_renewed_without_a_restart(paths, is_r
 
     assert caught.value.hint.endswith("admin --role admin   needs no restart")
     assert ("credentials revoke" in caught.value.hint) != is_revoked
+
+
+@pytest.mark.parametrize(("name", "needs_copy"), [("credentials", False), ("keys", True)])
+def test_files_need_no_copy_if_the_nodes_read_their_folder(
+    paths, monkeypatch, capsys, name, needs_copy
+):
+    save(paths, new_state(Spec(), 1, 7400))
+    monkeypatch.chdir(CredentialFolder.create(paths.state / name, ["n1"]).path)
+    for step in (
+        *("add . web", "replace . web", "replace . web --next", "revoke . web"),
+        *("add . n2 --node", "replace . n2", "replace . n2 --next"),
+        *("replace . cluster", "replace . cluster --next", "replace . cluster --next"),
+    ):
+        assert main(["credentials", *step.split()]) == 0
+        assert ("to all nodes" in capsys.readouterr().out) == needs_copy, step
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o620, 0o604, 0o601])
