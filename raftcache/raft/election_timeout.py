@@ -4,7 +4,8 @@ The paper assumes that an election takes much less time than this timeout (§5.6
 links it takes longer, and each candidate would give up before its votes arrive. So, unlike in the
 paper, the timeout backs off: it doubles with each further term that begins without a leader.
 
-Pre-elections begin no term, so a server that can't reach a majority keeps its timeout. Safety does
+A server counts only the terms in which it has voted. So it keeps its timeout while it can't reach a
+majority, and also when it returns: the terms that it has missed may have had leaders. Safety does
 not depend on any timeout (§5.6), and read leases have a duration of their own.
 """
 

@@ -6,7 +6,7 @@ import pytest
 
 from raftcache.node.settings_file import options_of, tick_ms_of
 from raftcache.raft.election_timeout import backed_off
-from raftcache.raft.messages import PreVote, RequestVoteResponse
+from raftcache.raft.messages import PreVote, PreVoteResponse, RequestVoteResponse
 from raftcache.raft.types import RaftOptions
 from raftcache.settings import SharedSettings
 
@@ -77,7 +77,25 @@ def test_a_server_that_is_alone_keeps_its_timeout():
 def test_terms_that_a_server_has_missed_are_no_failed_elections():
     raft = core(options=OPTIONS)
 
-    turn(raft, vote_request("n2", term=100))
+    turn(raft, PreVoteResponse("n2", "n1", 100, candidate_term=1, vote_granted=False))
+
+    assert raft.current_term == 100
+    assert campaign(raft, 3) == [6, 6, 12]
+
+
+def test_a_late_vote_in_a_term_with_a_leader_does_not_count():
+    raft = core(options=OPTIONS)
+
+    turn(raft, append("n2", term=1), vote_request("n3", term=1))
+
+    assert raft.state.voted_for == "n3"
+    assert campaign(raft, 3) == [6, 6, 12]
+
+
+def test_a_repeated_request_for_a_vote_counts_once():
+    raft = core(options=OPTIONS)
+
+    turn(raft, vote_request("n2", term=100), vote_request("n2", term=100))
 
     assert ticks_until_pre_vote(raft) == TIMEOUT
 

@@ -138,8 +138,12 @@ def _check_backoff(process: Process) -> None:
     is_led = state.leader_id is not None and state.commit_index >= state.term_start_index
     if is_led and known.led_term < state.current_term:
         known.led_term, known.led_since = state.current_term, process.ticks
-    since = max(known.led_term, process.recovered.hard_state.current_term)
-    failed = max(0, state.current_term - since - 1)
+    # One turn can have several terms, so this counts each term that still allowed a vote.
+    if is_led:
+        known.votes_from = state.current_term + (state.voted_for is not None)
+    stored = process.recovered.hard_state
+    first = max(known.votes_from, stored.current_term + (stored.voted_for is not None))
+    failed = max(0, state.current_term - first)
     configured = state.options.election_ticks_max
     allowed = max(configured, min(configured << failed, state.options.backoff_ticks_max))
     ticks = backed_off(state, configured)

@@ -55,6 +55,8 @@ class ProcessHistory:
     """The last term in which the node followed a leader, or committed an entry as the leader."""
     led_since: int = 0
     """The tick at which it first did so in that term."""
+    votes_from: Term = 1
+    """The first term in which it can have voted since it last had a leader."""
     backoff_ticks: int = 0
     """What the backoff adds to its longest election timeout."""
     transfer: tuple[ServerId, int] | None = None
