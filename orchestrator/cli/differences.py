@@ -31,11 +31,11 @@ def describe_comparison(comparison: Comparison) -> list[str]:
     return lines
 
 
-def describe_applied(applied: AppliedSetting) -> str:
-    """Return the line about a setting that was changed."""
+def describe_applied(applied: AppliedSetting, verb: str = "applied") -> str:
+    """Return the line about a setting that was changed, or would be."""
     if applied.setting == "nodes":
-        return f"applied {applied} by adding {list_processes(applied.processes)}"
-    return f"applied {applied} to {list_processes(applied.processes)}"
+        return f"{verb} {applied} by adding {list_processes(applied.processes)}"
+    return f"{verb} {applied} to {list_processes(applied.processes)}"
 
 
 def describe_speed(slow: int) -> list[str]:

@@ -11,6 +11,8 @@ from raftcache.settings import SECTIONS as SHARED_SECTIONS
 from raftcache.settings import Setting, SharedSettings
 
 NODES_MAX = 25
+SEGMENTS_PER_NODE = 2
+"""A node prepares its next segment while it writes the first."""
 PORT_BAND = 100
 """Distance between the client, peer and event ports of a node."""
 GATEWAY = names.GATEWAY

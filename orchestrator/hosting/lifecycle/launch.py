@@ -22,7 +22,7 @@ from ..folder.restart_advice import full_restart
 from ..folder.state import load, load_existing, save
 from ..processes.runs import run_in
 from ..supervision import gateway
-from ..supervision.supervisor import DESCRIPTORS_BESIDE_CLIENTS, STOP_SECONDS, Child, Supervisor
+from ..supervision.supervisor import DESCRIPTORS_BESIDE_CLIENTS, STOP_SECONDS, Supervisor
 from .new_cluster import bootstrap_nodes
 from .planning.inputs import Observed
 from .planning.plan import Action, Plan
@@ -54,7 +54,7 @@ def launch_nodes(paths: Paths, plan: Plan, seen: Observed, notify: Callable[[str
             supervisor.reload(names)  # an `add` was interrupted before this step
         for name in plan.to_start:
             supervisor.start_program(name)
-        _resume_paused(supervisor.children(), notify)
+        _resume_paused(supervisor, notify)
         return
     if state.has_gateway and spec.needs_tokens:
         # If `up` is interrupted, `start` must not run the gateway with less protection.
@@ -65,11 +65,12 @@ def launch_nodes(paths: Paths, plan: Plan, seen: Observed, notify: Callable[[str
     save(paths, state)
 
 
-def _resume_paused(children: dict[str, Child], notify: Callable[[str], None]) -> None:
-    for name, child in children.items():
+def _resume_paused(supervisor: Supervisor, notify: Callable[[str], None]) -> None:
+    for child in filter(None, [*supervisor.children().values(), supervisor.gateway()]):
         seen = sample(child.pid) if child.has_process else None
         process = identify(child.pid) if seen is not None and seen.paused else None
         if process is not None and send(process, signal.SIGCONT):
+            name = "the gateway" if child.name == GATEWAY else child.name
             notify(f"{name} was paused, and was resumed")
 
 

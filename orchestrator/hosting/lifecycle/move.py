@@ -35,14 +35,13 @@ from ...errors import BadConfiguration, OrchestratorError
 from ...files import make_folder, sync_folder
 from ...progress import ProgressNotes
 from ...units import format_size
-from ..config.spec import PORT_BAND, Spec
+from ..config.spec import PORT_BAND, SEGMENTS_PER_NODE, Spec
 from ..folder.data_folders import cluster_id_in, delete_folder, files_below
 from ..folder.offline_export import ClusterData, open_snapshot, present_time_ms, replay
 from ..folder.paths import Paths
 from ..folder.state import NODE_NUMBERS, ClusterState, load_existing, load_if_intact, save
 from ..guard import require_disposable
 from .new_cluster import bootstrap_nodes
-from .recovery_space import SEGMENTS_PER_NODE
 
 _KEPT_PREFIX = "all.moved-"
 _FAILURES = (OSError, RaftCacheError, OrchestratorError)
@@ -50,6 +49,10 @@ _FAILURES = (OSError, RaftCacheError, OrchestratorError)
 
 class DamagedFolder(BadConfiguration):
     """The folders of the nodes are not fit for a move, and nothing was changed."""
+
+
+class LostMajority(DamagedFolder):
+    """So many folders are damaged that only a recovery can read the data."""
 
 
 def move_obstacle(paths: Paths, state: ClusterState, *, is_copy: bool = False) -> str:
@@ -71,14 +74,19 @@ def move_obstacle(paths: Paths, state: ClusterState, *, is_copy: bool = False) -
             return f"{from_here(folder)} is a link or a volume, which a move would lose"
         if may_be_missing and node.name in missing:
             continue
-        is_own = cluster_id_in(folder / IDENTITY_NAME) == state.cluster_id
-        if not is_own or is_still_damaged(paths.log(node.name), folder):
+        if not seems_intact(paths, state, node.name):
             return f"the folder of {node.name} is missing or damaged"
     ports = {(name, purpose): port for name, purpose, port in state.ports()}
     for name in [] if is_copy else state.voters():
         if name not in NODE_NUMBERS or ports[name, "peers"] != ports[name, "clients"] + PORT_BAND:
             return f"the node {name} has a name or a peer port of its own"
     return ""
+
+
+def seems_intact(paths: Paths, state: ClusterState, name: str) -> bool:
+    """Return whether a node has its folder, and has reported no damage. No data is read."""
+    is_own = cluster_id_in(paths.data(name) / IDENTITY_NAME) == state.cluster_id
+    return is_own and not is_still_damaged(paths.log(name), paths.data(name))
 
 
 def move_cluster(
@@ -173,13 +181,14 @@ def _read_folders(paths: Paths, state: ClusterState, notes: ProgressNotes) -> Sa
     damaged = [name for name, own in found.findings.items() if own.is_damaged or own.lacks_snapshot]
     members = {member.node_id for member in found.configuration.members}
     are_only_missing = damaged == _without_files(paths, damaged)
-    if damaged and not (found.is_complete and (are_only_missing or _was_copied_in_use(paths))):
+    if damaged and not (found.is_complete and (are_only_missing or _has_original(paths, state))):
         problem = f"the data of {', '.join(damaged)} is damaged"
     elif members != set(directories) or not found.is_complete:
         problem = "the members in the log differ from the nodes in this folder"
     else:
         return found
-    raise DamagedFolder(problem)
+    has_majority = len(directories) - len(damaged) >= state.quorum()
+    raise DamagedFolder(problem) if has_majority else LostMajority(problem)
 
 
 def _without_files(paths: Paths, names: list[str]) -> list[str]:
@@ -188,13 +197,16 @@ def _without_files(paths: Paths, names: list[str]) -> list[str]:
     return [name for name, own in folders.items() if not (own.is_symlink() or files_below(own))]
 
 
-def _was_copied_in_use(paths: Paths) -> bool:
-    """Return whether this is a copy of a running cluster, whose writes may have torn a folder."""
-    state = _stored_state(paths)
-    if state is None or not state.run_id or not state.folder:
-        return False
-    original = Path(state.folder)
-    return original.exists() and not original.samefile(paths.state)
+def _has_original(paths: Paths, state: ClusterState) -> bool:
+    """Return whether this is a copy of a cluster that is still in its recorded folder.
+
+    Writes during the copying may have torn a folder. The original still has that data.
+    """
+    original = Paths(Path(state.folder or paths.state), None)
+    with suppress(OSError):
+        if (stored := _stored_state(original)) and stored.cluster_id == state.cluster_id:
+            return not original.state.samefile(paths.state)
+    return False
 
 
 def _build_folders(

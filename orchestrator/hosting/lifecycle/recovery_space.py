@@ -12,15 +12,12 @@ from ...admin.snapshots import saving
 from ...display import from_here
 from ...progress import ProgressNotes
 from ...units import format_size
-from ..config.spec import Spec
+from ..config.spec import SEGMENTS_PER_NODE, Spec
 from ..folder.data_folders import data_files
 from ..folder.offline_export import replay
 from ..folder.paths import Paths
 from ..folder.seed import size_warnings
 from ..folder.state import ClusterState
-
-SEGMENTS_PER_NODE = 2
-"""A node prepares its next segment while it writes the first."""
 
 
 def missing_space(paths: Paths, state: ClusterState, spec: Spec, snapshot_bytes: int) -> str:

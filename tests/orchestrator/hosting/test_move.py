@@ -2,8 +2,10 @@
 
 import errno
 import os
+import re
 import shutil
 from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import count
 
 import pytest
@@ -15,7 +17,7 @@ from orchestrator.hosting.folder.node_settings import write_settings
 from orchestrator.hosting.folder.offline_export import data_of_node
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.folder.state import load, moved_state, new_state, save
-from orchestrator.hosting.lifecycle import move
+from orchestrator.hosting.lifecycle import move, start
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes, wipe_data
 from orchestrator.hosting.lifecycle.recover import recover_cluster
 from orchestrator.hosting.lifecycle.snapshots import restore_snapshot, save_snapshot
@@ -32,6 +34,7 @@ from tests.support.damaged_folders import (
     with_damaged_log,
     with_damaged_snapshots,
 )
+from tests.support.shell import SMALL_LOG, Shell
 
 NAMES = ["n1", "n2", "n3"]
 SPEC = Spec(segment_bytes=4096)
@@ -187,10 +190,11 @@ def test_obstacles(paths, tmp_path):
 
 
 @pytest.mark.parametrize("damage", [with_damaged_log, with_damaged_snapshots])
-def test_one_damaged_folder_is_refused_unless_it_was_copied_in_use(paths, tmp_path, damage):
+@pytest.mark.parametrize("run_id", ["killed", ""], ids=["without down", "after down"])
+def test_one_damaged_folder_is_refused_except_in_a_copy(paths, tmp_path, damage, run_id):
     put(paths, "n2", damage(files_of("n2")))
     state = load(paths)
-    state.run_id, state.folder = "killed", str(paths.state)
+    state.run_id, state.folder = run_id, str(paths.state)
     save(paths, state)
     before = contents(paths)
 
@@ -201,6 +205,67 @@ def test_one_damaged_folder_is_refused_unless_it_was_copied_in_use(paths, tmp_pa
     copy = Paths(shutil.copytree(paths.state, tmp_path / "copy"), paths.file)
     run(copy)
     assert_moved(copy)
+
+
+@pytest.mark.parametrize("original", ["wiped", "replaced", "kept"])
+def test_a_damaged_copy_needs_its_original_and_a_sound_majority(paths, tmp_path, original):
+    for name in ("n2", "n3") if original == "kept" else ("n2",):
+        put(paths, name, with_damaged_log(files_of(name)))
+    state = load(paths)
+    state.run_id, state.folder = "killed", str(paths.state)
+    save(paths, state)
+    copy = Paths(shutil.copytree(paths.state, tmp_path / "copy"), paths.file)
+    if original == "wiped":
+        paths.cluster_json.unlink()
+    elif original == "replaced":
+        save(paths, new_state(SPEC, 3, OLD_PORT))
+
+    with pytest.raises(move.DamagedFolder, match="is damaged"):
+        run(copy)
+
+
+@pytest.fixture
+def up(paths, monkeypatch):
+    """Runs `up` after an edit of the ports, with nodes that fail to start."""
+
+    def fail(*_):
+        raise BadConfiguration("no node starts")
+
+    monkeypatch.setattr(start, "launch_nodes", fail)
+    shell = Shell(paths.file.parent, "")
+    paths.file.write_text(f"{SMALL_LOG}base_port: {shell.reserve_ports()}\n")
+    return partial(shell, "--file", str(paths.file), "--state", str(paths.state), "up")
+
+
+@pytest.mark.feature("sizes")
+def test_up_keeps_the_old_folders_until_the_moved_cluster_has_started(paths, up):
+    assert "no node starts" in up()[2]
+
+    assert len(list(paths.nodes.glob("all.moved-*/nodes/n?/identity"))) == 3
+
+
+def test_a_dry_run_does_not_refuse_what_a_repair_cures(paths, up):
+    interrupt_exchange(paths)
+    before = contents(paths)
+
+    code, out, err = up("--dry-run")
+
+    assert (code, contents(paths)) == (0, before), err
+    assert "the rest of this plan may change" in out
+    assert "the data is moved" in up()[2]
+
+
+@pytest.mark.parametrize(("names", "advice"), [(["n2"], "down"), (["n2", "n3"], "recover")])
+@pytest.mark.parametrize("is_missing", [False, True])
+def test_only_a_lost_majority_needs_a_recovery_before_a_move(paths, up, names, advice, is_missing):
+    for name in names:
+        put(paths, name, with_damaged_log(files_of(name)))
+        if is_missing:
+            shutil.rmtree(paths.data(name))
+
+    code, _, err = up()
+
+    assert (code, re.findall(r" (down|recover) ", err)) == (78, [advice]), err
 
 
 @pytest.mark.parametrize("was_interrupted", [False, True])

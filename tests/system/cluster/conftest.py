@@ -1,5 +1,6 @@
 import pytest
 
+from tests.support.dry_runs import checked_dry_runs  # noqa: F401 - a fixture
 from tests.support.shell import SMALL_LOG, Shell
 
 

@@ -25,7 +25,7 @@ from raftcache.settings import shared_values
 from tests.support.advice import follow_advice
 from tests.support.waiting import BOUND_S
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("checked_dry_runs")]
 
 LIMIT = {"limits": {"value": "2MiB"}}
 ALL_NODE_SETTINGS = yaml.safe_load("""
@@ -203,6 +203,27 @@ def test_a_dry_run_names_what_would_be_lost_and_changes_nothing(shell):
     assert [change["setting"] for change in plan["changes"]] == ["base_port", "cache.max_bytes"]
     assert len(shell.document("up", "--dry-run", "--wipe", "--nodes", "5")["nodes"]) == 5
     assert files() == before
+
+
+def test_the_dry_run_foretells_what_happens_to_a_paused_gateway_and_a_stopped_cluster(shell):
+    """The fixture ``checked_dry_runs`` compares each `up` with its dry run."""
+    served = {"nodes": 1, "gateway": {"redis": "auto"}}
+    edit(shell, **served)
+    shell.document("up")
+    shell.document("pause", "gateway")
+    assert "would resume the gateway" in shell("up", "--dry-run")[1]
+    shell.document("up")
+
+    shell.document("down")
+    edit(shell, **served, **LIMIT, authentication=True)
+    assert "limits.value: 2MiB (was 1MiB) to n1, the gateway" in shell("up", "--dry-run")[1]
+    applied = shell.document("up")["applied"]
+    assert [one["setting"] for one in applied] == ["authentication", "limits.value"]
+
+    for wanted in ({"gateway": {"http": "auto"}}, {}):  # a restart, and a stop
+        shell.document("pause", "gateway")
+        edit(shell, nodes=1, **wanted, **LIMIT, authentication=True)
+        shell.document("up")
 
 
 def test_a_node_that_refuses_an_edit_gets_its_settings_back(shell, monkeypatch):

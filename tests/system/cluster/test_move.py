@@ -5,7 +5,7 @@ import pytest
 from orchestrator.hosting.cluster import Cluster
 from tests.support.shell import SMALL_LOG, cluster_in
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("checked_dry_runs")]
 
 YAML = SMALL_LOG + "nodes: 1\nauthentication: true\ngateway: {http: auto}\nbase_port: auto\n"
 

@@ -18,7 +18,7 @@ from tests.support.advice import follow_advice
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.skips import needs_linux
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("checked_dry_runs")]
 
 
 @pytest.fixture
@@ -101,6 +101,37 @@ def test_segments_that_do_not_fit(shell, monkeypatch):
     follow_advice(shell, shell("up")[2])
 
     assert_in_force(shell)
+
+
+def test_a_cluster_that_may_lack_the_space_to_move_is_not_told_to_stop(shell, monkeypatch):
+    shell.document("set", "large", "x" * 500_000)
+    port = shell.reserve_ports()
+    edit(shell, base_port=port)
+    monkeypatch.setattr(OsFiles, "free_bytes", lambda *_: 2_000_000)
+
+    for advice in (refusal(shell), shell.status("ok")["file_problem"]):
+        assert "free that space" in advice
+        assert "cluster down" not in advice
+
+    shell.document("down")
+    shell.document("up")  # The estimate refuses no move.
+    assert_in_force(shell, base_port=port)
+
+
+def test_other_ports_after_the_loss_of_a_majority(shell):
+    shell.document("scale", "2")
+    shell.document("down")
+    shutil.rmtree(shell.folder / ".cluster/nodes/n2")
+    port = shell.reserve_ports()
+    edit(shell, base_port=port)
+
+    advice = refusal(shell)
+    edit(shell, base_port=int(re.search(r"write base_port: (\d+)", advice)[1]))
+    follow_advice(shell, advice.replace("cluster recover", "cluster recover --yes"))
+    edit(shell, base_port=port)
+    follow_advice(shell, refusal(shell))
+
+    assert_in_force(shell, base_port=port)
 
 
 def test_another_size_by_option(shell):

@@ -144,6 +144,8 @@ def test_keys_age_until_the_first_start_and_only_that_up_reports_it(shell, monke
     monkeypatch.setattr("raftcache.storage.restore.ClockRecord", two_hours_ago)
     assert shell.document("snapshot", "restore", "saved", "--wipe")["keys"] == 1
 
-    assert "skipped a gap of 2 h" in shell("up")[1]
+    said = shell("up")[1]
+    assert "times to live have counted the 2 h" in said
+    assert "clock" not in said
     assert shell("keys")[1] == ""
     assert shell.document("up")["clock_gap_ms"] == 0

@@ -15,6 +15,7 @@ from ...config.spec import GATEWAY, Spec
 from ...config.table import settings_as_text
 from ...folder.restart_advice import Remedy, full_restart, restart_of_nodes
 from ...folder.state import MEMORY, ClusterState
+from ...membership.plan import next_names
 from ..differences import (
     AppliedSetting,
     Change,
@@ -73,19 +74,20 @@ class Edits:
     def applied(self) -> list[AppliedSetting]:
         """Return every setting that the plan changes."""
         seen, state = self._seen, self._state
-        names = [node.name for node in state.nodes]
+        names = [node.name for node in state.nodes] + [GATEWAY] * state.has_gateway
+        added = next_names(state, self.missing_nodes)
         edits = identity_edits(seen.state, state)
         if not seen.is_running:
             edits |= run_edits(self._request, seen)
         if self.missing_nodes:
-            edits["nodes"] = Change(str(len(names)), str(self._spec.nodes))
+            edits["nodes"] = Change(str(len(state.nodes)), str(self._spec.nodes))
         after = self._wanted | {
             name: {setting: self._wanted[name][setting] for setting in LIVE_SETTINGS}
             for name in self._not_restarted
         }
         return [
             *(
-                AppliedSetting(name, edit.running, edit.wanted, names)
+                AppliedSetting(name, edit.running, edit.wanted, added if name == "nodes" else names)
                 for name, edit in edits.items()
             ),
             *applied_settings(seen.settings, after),

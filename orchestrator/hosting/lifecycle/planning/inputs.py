@@ -46,6 +46,8 @@ class Observed(msgspec.Struct, kw_only=True):
     """Whether the state names this very cluster.yaml as its own."""
     move_obstacle: str = ""
     """Why the folders of the nodes can't be moved to other addresses."""
+    has_lost_majority: bool = False
+    """Whether too few nodes have data for an edit that copies it into a new cluster."""
     is_recovering: bool = False
     repairs: list[Step] = []
     """The steps that clean up after an interrupted command, or a failure of supervisord."""
@@ -68,6 +70,7 @@ class Observed(msgspec.Struct, kw_only=True):
     wanted_gateway: dict[str, str] = {}
     """The settings that the gateway would get, with the paths of this host."""
     gateway_must_restart: bool = False
+    is_gateway_paused: bool = False
     stuck: list[str] = []
     """The nodes that were watched for a while, and neither served nor made progress."""
     is_serving: bool = True
@@ -92,6 +95,8 @@ class Observed(msgspec.Struct, kw_only=True):
     supervisor_file_limit: int | None = None
     missing_bytes: int = 0
     """The disk space that is missing for new or larger segments of the log."""
+    missing_bytes_for_move: int = 0
+    """An estimate of the disk space that the running cluster would lack for a move."""
     failed_checks: list[Refusal] = []
     """The results of checks that other commands share, such as that of the certificate."""
     warnings: list[str] = []

@@ -14,7 +14,7 @@ from ....admin.cluster import PLANNED, STOPPED
 from ....errors import BadConfiguration
 from ...access import describe_users, observe_once, supervisor_unreachable
 from ...config.cluster_file import read_spec
-from ...config.spec import GATEWAY, Spec
+from ...config.spec import GATEWAY, SEGMENTS_PER_NODE, Spec
 from ...folder.authentication import require_usable_names
 from ...folder.data_folders import files_below, has_files, node_folders
 from ...folder.own_file import require_own_file
@@ -28,9 +28,8 @@ from ...processes.runs import Run, run_in
 from ...supervision.gateway import check_certificate
 from ...supervision.password import password_warnings, require_password
 from ...supervision.supervisor import Supervisor
-from ..move import is_move_interrupted, move_obstacle
+from ..move import is_move_interrupted, move_obstacle, seems_intact
 from ..new_cluster import free_base_port, require_file, require_no_data, reserve_again
-from ..recovery_space import SEGMENTS_PER_NODE
 from ..stop import describe_data, processes_running
 from .inputs import Observed, Request
 from .plan import Action, Refusal, Step
@@ -73,6 +72,9 @@ def observe_cluster(
     if seen.state is not None and has_moved(seen.state, state):
         seen.move_obstacle = move_obstacle(paths, seen.state, is_copy=bool(seen.other_cluster))
         compare_gateway(paths, request, seen)
+    if (old := seen.state) and (seen.move_obstacle or spec.durability == MEMORY):
+        intact = [n for n in old.voters() if n in seen.running or seems_intact(paths, old, n)]
+        seen.has_lost_majority = old.durability != MEMORY and len(intact) < old.quorum()
     if spec.durability != MEMORY:
         seen.missing_bytes = _missing_bytes(paths, spec, seen, state)
     seen.warnings = password_warnings(state) + ([NO_LUA] if state.redis and not has_lua() else [])

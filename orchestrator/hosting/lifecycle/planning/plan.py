@@ -99,6 +99,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     warnings: list[str]
     comparison: Comparison
     """The outdated builds and settings of the running processes, before any step has run."""
+    may_change: bool
+    """Whether `up` first repairs or finishes an interrupted command, and then plans again."""
     may_cure: bool
     """Whether `up` should watch for stuck nodes, because it may restart them with new settings."""
 

@@ -16,6 +16,7 @@ NOT_MOVED = (
     "the cluster gets a new id, so open watches lose their positions, and `snapshot save --keep` "
     "no longer deletes earlier backups"
 )
+_MOVABLE = "it is intact and the disk has space for a copy"
 
 
 def make_plan(request: Request, seen: Observed) -> Plan:
@@ -37,6 +38,7 @@ def make_plan(request: Request, seen: Observed) -> Plan:
         refusals=refusals,
         warnings=[*request.warnings, *seen.warnings, *edits.warnings()],
         comparison=edits.comparison(),
+        may_change=bool(seen.repairs or state.change),
         may_cure=edits.may_cure,
     )
 
@@ -52,7 +54,7 @@ def _prepare_folders(request: Request, seen: Observed, state: ClusterState) -> I
         yield Step(Action.RESET, "delete the empty folders of an interrupted first start")
     elif has_moved(seen.state, state):
         place = f"{state.host} with base_port {state.base_port}"
-        yield Step(Action.MOVE, f"move the data to {place}; {NOT_MOVED}")
+        yield Step(Action.MOVE, f"move the data to {place}, if {_MOVABLE}; {NOT_MOVED}")
     if not state.bootstrapped:
         yield Step(Action.CREATE, f"create the folders of {counted(len(state.nodes), 'node')}")
 
@@ -62,6 +64,8 @@ def _start_nodes(seen: Observed, state: ClusterState) -> Iterator[Step]:
         yield Step(Action.START, f"start {', '.join(down)}", down)
     if seen.view and (paused := [node.name for node in seen.view.nodes if node.state == "paused"]):
         yield Step(Action.RESUME, f"resume {', '.join(paused)}", paused)
+    if seen.is_running and seen.is_gateway_paused:
+        yield Step(Action.RESUME, "resume the gateway")
 
 
 def _apply_edits(seen: Observed, state: ClusterState, edits: Edits) -> Iterator[Step]:

@@ -1,22 +1,26 @@
 """Observes the builds and the settings of a cluster's processes, quickly enough for `status`."""
 
+from contextlib import suppress
 from importlib.util import find_spec
 
 import msgspec
 
 from raftcache.common.build import PACKAGE, build_in
+from raftcache.common.system.process_state import sample
 from raftcache.common.system.resources import hard_file_limit
 from raftcache.settings import shared_values
+from raftcache.sizing import VALUES_IN_HISTORY
+from raftcache.storage.files import OS_FILES
 
 from ....admin.observe.view import ClusterView
 from ....errors import BadConfiguration
 from ...config.cluster_file import read_spec
-from ...config.spec import GATEWAY, Spec
+from ...config.spec import GATEWAY, SEGMENTS_PER_NODE, Spec
 from ...config.table import settings_as_text
 from ...folder.node_settings import settings_of, stored_settings
 from ...folder.own_file import records_file, require_own_file
 from ...folder.paths import Paths
-from ...folder.state import ClusterState
+from ...folder.state import MEMORY, ClusterState
 from ...membership.size import read_nodes_in_file
 from ...supervision import gateway
 from ...supervision.supervisor import Supervisor
@@ -51,6 +55,10 @@ def observe_processes(
         seen.starts_other_build = package != PACKAGE and build_in(package) != request.build
         _observe_nodes(seen, view)
         _observe_gateway(paths, seen, state)
+        if MEMORY not in {state.durability, request.spec.durability}:
+            with suppress(OSError):  # The folder may have been deleted.
+                free = OS_FILES.free_bytes(str(paths.nodes))
+                seen.missing_bytes_for_move = max(0, _move_bytes(request.spec, seen, view) - free)
     compare_gateway(paths, request, seen)
     return seen
 
@@ -59,8 +67,26 @@ def compare_gateway(paths: Paths, request: Request, seen: Observed) -> None:
     """Record in ``seen`` which settings the gateway would get, and whether it must restart."""
     state, spec = target_of(request, seen)
     seen.wanted_gateway = gateway.wanted_settings(paths, state, spec)
-    if GATEWAY in seen.running and state.has_gateway:
+    if GATEWAY in seen.builds and state.has_gateway:  # `up` waits for one that is still starting.
         seen.gateway_must_restart = gateway.must_restart(paths, state, spec, seen.view)
+        if not (seen.running_nodes or seen.starts_other_build):  # All nodes get the new build.
+            seen.gateway_must_restart |= seen.builds[GATEWAY] != request.build
+
+
+def _move_bytes(spec: Spec, seen: Observed, view: ClusterView) -> int:
+    """Estimate the disk space for `down` and a move, from the sizes that the nodes report.
+
+    A move writes a snapshot with the keys and their history, and copies it for each node. Before
+    that, each node may write a snapshot of its own when it stops.
+    """
+    nodes, snapshot_bytes = len(view.nodes), 0
+    for name, status in view.reported.items():
+        old = seen.node_settings.get(name, spec)
+        history_bytes = max(old.history_bytes, VALUES_IN_HISTORY * old.value_bytes)
+        if not status.snapshot_index:  # The log still has every change.
+            history_bytes = min(history_bytes, status.sizes.wal_bytes or 0)
+        snapshot_bytes = max(snapshot_bytes, (status.sizes.bytes or 0) + history_bytes)
+    return snapshot_bytes + nodes * (2 * snapshot_bytes + SEGMENTS_PER_NODE * spec.segment_bytes)
 
 
 def _observe_nodes(seen: Observed, view: ClusterView) -> None:
@@ -77,6 +103,7 @@ def _observe_gateway(paths: Paths, seen: Observed, state: ClusterState) -> None:
     if child is None or not child.has_process:
         return
     seen.running.append(GATEWAY)
+    seen.is_gateway_paused = bool((process := sample(child.pid)) and process.paused)
     build, settings = gateway.build_and_settings(paths, child)
     if build or (state.has_gateway and gateway.is_answering(state)):
         seen.builds[GATEWAY], seen.settings[GATEWAY] = build, settings

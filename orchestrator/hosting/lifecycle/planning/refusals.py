@@ -35,11 +35,14 @@ def find_refusals(request: Request, seen: Observed, state: ClusterState) -> list
         *seen.failed_checks,
         *_interrupted_command(seen),
         *_other_size(request, seen, state),
+        *_missing_space_for_move(request, seen, state),
         *_unusable_ports(request, seen),
         *_missing_space(request, seen),
         *_too_few_descriptors(request, seen, state),
     ]
     if seen.state is not None and seen.state.bootstrapped:
+        if seen.has_lost_majority:
+            found += refusals_of_recovery(request, seen.state, " after the loss of a majority")
         found += _other_durability(request, seen.state, is_running=bool(seen.running_nodes))
         found += _unusual_cluster(request, seen, seen.state, state)
         found += _unknown_settings(request, seen)
@@ -58,14 +61,16 @@ def refusal_while_running(
         yield Refusal(_describe(edits, " while the cluster runs"), remedies, list(edits))
 
 
-def refusals_of_recovery(request: Request, old: ClusterState) -> list[Refusal]:
+def refusals_of_recovery(
+    request: Request, old: ClusterState, when: str = " in a recovery"
+) -> list[Refusal]:
     """Return the edits that `recover` refuses, because it rebuilds the cluster as it was."""
     state, _ = target_of(request, Observed(state=old))
     edits = identity_edits(old, state)
     if request.spec.durability == MEMORY != old.durability:
         edits["storage.durability"] = Change(old.durability, MEMORY)
-    remedy = _undo(request, edits)._replace(commands=("recover",), effect="")
-    return [Refusal(_describe(edits, " in a recovery"), [remedy], list(edits))] if edits else []
+    remedy = _undo(request, edits)._replace(commands=("recover",), effect="and repeat the edit")
+    return [Refusal(_describe(edits, when), [remedy], list(edits))] if edits else []
 
 
 def run_edits(request: Request, seen: Observed) -> dict[str, Change]:
@@ -158,7 +163,7 @@ def _unusable_ports(request: Request, seen: Observed) -> Iterator[Refusal]:
             other_port = _write(request, setting, "auto", "to follow base_port")
         else:
             other_port = _write(request, setting, seen.suggested_base_port, "to use free ports")
-            if seen.is_running:
+            if seen.is_running and not seen.missing_bytes_for_move:
                 restart = full_restart(seen.state)
                 other_port = other_port._replace(commands=restart.commands, effect=restart.effect)
         remedies = [Remedy(effect="end that program"), other_port]
@@ -185,6 +190,20 @@ def _missing_space(request: Request, seen: Observed) -> Iterator[Refusal]:
         remedies,
         ["storage.segment"],
     )
+
+
+def _missing_space_for_move(
+    request: Request, seen: Observed, state: ClusterState
+) -> Iterator[Refusal]:
+    """Yield other advice than `down` if the move might then fail.
+
+    Only a running cluster has this estimate, and it can't move anyway. So no move is refused here.
+    """
+    if seen.missing_bytes_for_move and has_moved(seen.state, state):
+        edits, size = identity_edits(seen.state, state), format_size(seen.missing_bytes_for_move)
+        reason = f"the disk of the nodes needs up to {size} more free space to move the data"
+        remedies = [Remedy(effect="free that space, and repeat `up`"), _undo(request, edits)]
+        yield Refusal(reason, remedies, list(edits))
 
 
 def _too_few_descriptors(
