@@ -192,3 +192,10 @@ def test_disk_has_the_last_command_and_all_steps():
     assert faults.healed(["n1"], "play-").disk_rules()["n1"] == DiskRule(full=True)
     assert faults.with_nodes(["n2", "n3"]).disk_rules().keys() == {"n2"}
     assert not faults.healed(faults.nodes)
+
+
+def test_combined_delays_of_a_disk_stay_within_the_limit_that_nodes_accept():
+    longest = DiskFault(rule=DiskRule(delay_ms=DELAY_MS_MAX), names=("n1",))
+    step = DiskFault(rule=DiskRule(delay_ms=1), names=("n1",), is_step=True)
+
+    assert FaultList(disks=(longest, step)).disk_rules() == {"n1": longest.rule}
