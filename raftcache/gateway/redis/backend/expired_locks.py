@@ -36,7 +36,7 @@ async def repeat(
         if new := await repeat_one(backend, plan, _created_at(results[own]), context):
             results[own] = new
 
-    await asyncio.gather(*(update(plan, own) for plan, own in _repeatable(plans, len(results))))
+    await asyncio.gather(*(update(plan, own) for plan, own in _repeatable(plans, results)))
 
 
 async def repeat_one(
@@ -65,13 +65,14 @@ async def repeat_one(
     return results
 
 
-def _repeatable(plans: list[Plan], end: int) -> Iterator[tuple[Plan, slice]]:
-    """Yield the plans of locks, with their positions in the results, which end at ``end``.
+def _repeatable(plans: list[Plan], results: Results) -> Iterator[tuple[Plan, slice]]:
+    """Yield the plans of locks, with their positions in the results.
 
     A plan is left out if a later plan changes its key, because repeating it would reorder them.
     """
     changed: set[bytes] = set()
     flushed: tuple[bytes, ...] = ()
+    end = len(results)
     for plan in reversed(plans):
         start = end - len(plan.operations)
         if plan.lock_ms:
@@ -79,9 +80,15 @@ def _repeatable(plans: list[Plan], end: int) -> Iterator[tuple[Plan, slice]]:
             if key not in changed and not key.startswith(flushed):
                 yield plan, slice(start, end)
         elif plan.writes:
-            changed.update(keys_of(plan.operations))
+            changed.update(keys_of(_executed_writes(plan, results[start:end])))
             flushed += prefixes_of(plan.operations)
         end = start
+
+
+def _executed_writes(plan: Plan, results: Results) -> list[Operation]:
+    """Return the operations of a plan, without reads of old values and failed conditions."""
+    pairs = zip(plan.operations, results, strict=True)
+    return [one for one, result in pairs if one["op"] != "get" and result.get("succeeded", True)]
 
 
 def _created_at(results: Results) -> int:

@@ -90,3 +90,14 @@ def test_a_lock_in_a_transaction_with_a_script_is_not_repeated(cluster):
     cluster.recover()
 
     assert (read(wire, count)[-1], cluster.names) == (b"*2\r\n+OK\r\n:1\r\n", [])
+
+
+@pytest.mark.parametrize("later", ["SETNX a 2", "SET a 2 NX", "SET a 2 NX GET", "MSETNX a 2 b 2"])
+def test_a_later_write_whose_condition_failed_does_not_grant_an_expired_lock(cluster, later):
+    wire = cluster.connect(JOBS)
+    count = expire_before_reply(cluster, wire, f"{LOCK}; {later}")
+    cluster.store.ask("set", key=f"redis/{JOBS}/a".encode(), value=b"another holder")
+
+    cluster.recover()
+
+    assert read(wire, count)[0] == b"$-1\r\n"
