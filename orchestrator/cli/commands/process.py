@@ -48,7 +48,8 @@ def run_kill(call: CommandCall) -> None:
     """Kill nodes or the gateway with SIGKILL.
 
     They stay down until `start`. If the leader is among them, wait for the election (up to a
-    minute), and print who leads, in which term, by whose votes, and after how many milliseconds.
+    minute, or longer after `up --slow`), and print who leads, in which term, by whose votes, and
+    after how many milliseconds.
 
     Examples:
         bin/cluster kill leader
