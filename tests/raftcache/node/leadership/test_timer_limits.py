@@ -9,7 +9,7 @@ import pytest
 from raftcache.alarms import SNAPSHOT_STALLED
 from raftcache.node.context import NodeContext
 from raftcache.node.leadership.busy_heartbeats import BUSY_MS_MAX, BusyHeartbeats
-from raftcache.node.leadership.disk_health import BYTES_PER_TIMEOUT, PATIENCE, DiskWatch
+from raftcache.node.leadership.disk_health import BYTES_PER_TIMEOUT, NOTICE_MS, PATIENCE, DiskWatch
 from raftcache.node.leadership.raft_timers import RaftTimers
 from raftcache.node.leadership.readiness import ReadinessTracker
 from raftcache.node.maintenance.cluster_clock import ClusterTime
@@ -207,16 +207,50 @@ def test_when_a_disk_begins_and_ceases_to_count_as_slow(size, timeouts):
     assert ticks_until(watch, lambda: node.raft.state.fit_to_lead) == PATIENCE * LONGEST
 
 
-@pytest.mark.parametrize(
-    ("fact", "value", "alarms"),
-    [("room_bytes", 0, [SNAPSHOT_STALLED]), ("is_disk_short", True, [])],
-)
-def test_a_leader_without_room_waits_before_each_transfer(fact, value, alarms):
+def test_a_leader_without_room_waits_before_each_transfer():
     node = leading()
     state, watch = node.raft.state, DiskWatch(node, SimpleNamespace(write_ticks=0))
-    setattr(state, fact, value)
+    state.room_bytes = 0
 
     for _ in range(2):
         assert ticks_until(watch, lambda: state.transfer_target) == PATIENCE * LONGEST
         state.transfer_target = None
-    assert watch.alarms() == alarms
+    assert watch.alarms() == [SNAPSHOT_STALLED]
+
+
+@pytest.mark.parametrize("shared_ms", [0, 10 * NOTICE_MS])
+def test_a_full_leader_hands_over_when_it_has_been_the_only_one_for_a_fixed_time(shared_ms):
+    """Followers on the same disk may be the last to see it fill, or the first to see it emptied."""
+    node = leading()
+    state, watch = node.raft.state, DiskWatch(node, SimpleNamespace(write_ticks=0))
+    state.is_disk_short = True
+
+    def ticks_until_transfer(now_ms, *, are_followers_full=False):
+        node.now_ms = now_ms
+        state.transfer_target = None
+        for progress in state.progress.values():
+            progress.is_disk_short = are_followers_full
+        return ticks_until(watch, lambda: state.transfer_target)
+
+    assert ticks_until_transfer(0) is None
+    assert ticks_until_transfer(shared_ms, are_followers_full=True) is None
+    assert ticks_until_transfer(shared_ms) is None
+    assert ticks_until_transfer(shared_ms + NOTICE_MS - 1) is None
+    assert ticks_until_transfer(shared_ms + NOTICE_MS) == 2 * HEARTBEAT
+    assert ticks_until_transfer(shared_ms + NOTICE_MS) == PATIENCE * LONGEST
+    assert watch.alarms() == []
+
+
+def test_a_node_that_was_full_long_before_its_election_hands_over_at_once():
+    node = following()
+    watch = DiskWatch(node, SimpleNamespace(write_ticks=0))
+    node.raft.state.is_disk_short = True
+    watch.on_tick()
+    node.now_ms = NOTICE_MS
+    for _ in range(2 * HEARTBEAT):
+        watch.on_tick()
+
+    node.raft = leading().raft
+    node.raft.state.is_disk_short = True
+
+    assert ticks_until(watch, lambda: node.raft.state.transfer_target) == 1
