@@ -159,3 +159,14 @@ def test_long_lists_are_folded_to_their_worst_rows(browser, tmp_path: Path) -> N
             assert "for 800 ms" in rows.last.inner_text()
             tab.locator(f"section:has(#{name})").get_by_text("Show all 51").click()
             assert rows.count() == 51
+
+
+@pytest.mark.parametrize(("ms", "more"), [(100, []), (101, ["1 s"])])
+def test_the_latencies_have_a_scale(browser, tmp_path: Path, ms: int, more: list[str]) -> None:
+    write = op("a", "set v", 1_100, 1_100 + ms)
+
+    with opened(browser, tmp_path, recorded([write]), 390) as tab:
+        labels = tab.evaluate("drawn.filter((one) => one.x > 6 && one.x + one.width < GUTTER)")
+
+    upwards = {one["text"]: None for one in sorted(labels, key=lambda one: -one["y"])}
+    assert list(upwards) == ["0.1 ms", "1 ms", "10 ms", "100 ms", *more]

@@ -116,6 +116,7 @@ def _facts(results: Results, ended_ms: float) -> list[tuple[str, str]]:
         *([("less load than planned", results.shortfall)] if results.shortfall else []),
         ("acknowledged writes", f"{results.writes.acknowledged:,}"),
         ("lost writes", f"{results.writes.lost:,}"),
+        ("refused writes", f"{results.writes.refused:,}"),
         ("unknown outcome", f"{results.writes.unknown:,}"),
         ("longest time without a write", f"{results.longest_gap_ms:,.0f} ms"),
         ("recovered after", healed),

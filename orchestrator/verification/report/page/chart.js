@@ -5,7 +5,7 @@ const OUTCOMES = ["acknowledged", "without effect", "unknown outcome"];
 const GUTTER = 96;
 const FONT = "12px system-ui, sans-serif";
 const MIN_SPAN = 0.01;
-const ROW = { mark: 22, node: 22, client: 16, chart: 72 };
+const ROW = { mark: 22, node: 22, client: 16, chart: 72, latency: 104 };
 const MARK_ROWS_MAX = 7;
 
 /* The operations of each client, in the order of their calls. Times become milliseconds. */
@@ -90,7 +90,7 @@ function layOut() {
   if (run.gaps.length) list.push({ label: "no writes", height: ROW.node, paint: paintGapLabels, at: gapAt });
   if (run.clients.length && !steps.length) {
     list.push({ label: "operations/s", height: ROW.chart, paint: paintRate, at: () => "" });
-    list.push({ label: "latency", height: ROW.chart, paint: paintLatency, at: latencyAt });
+    list.push({ label: "latency", height: ROW.latency, paint: paintLatency, paintScale: paintLatencyScale, at: latencyAt });
   }
   run.clients.forEach((client, number) => {
     list.push({
@@ -182,6 +182,7 @@ function draw() {
   let y = 24;
   for (const row of rows) {
     row.y = y;
+    row.paintScale?.(y, row.height);
     pen.save();
     pen.beginPath();
     pen.rect(GUTTER, y, width(), row.height);
@@ -190,7 +191,7 @@ function draw() {
     pen.restore();
     pen.fillStyle = colour("soft");
     pen.textBaseline = "middle";
-    pen.fillText(row.label, 6, y + row.height / 2, GUTTER - 12);
+    pen.fillText(row.label, 6, y + (row.paintScale ? 6 : row.height / 2), GUTTER - 12);
     y += row.height + 4;
   }
   if (run.unrecorded.length) paintUnrecorded(rows.find((row) => row.paint === paintRate)?.y ?? height, height);
@@ -371,15 +372,35 @@ function paintRate(y, height) {
   scale(`at most ${Math.round((highest / span) * 1000).toLocaleString("en")}/s`, y);
 }
 
-function paintLatency(y, height) {
+/* Returns the bins, and their logarithmic axis: its powers of ten from 0.1 ms, and the place of a latency. */
+function latencies(y, height) {
   const { found } = bins();
-  const highest = Math.max(1, ...found.map((bin) => bin.longest));
-  const level = (ms) => (Math.log10(1 + ms) / Math.log10(1 + highest)) * (height - 14);
+  const highest = Math.max(0, ...found.map((bin) => bin.longest));
+  const decadesOf = (ms) => Math.log10(Math.max(1, 10 * ms));
+  const decades = Math.max(1, Math.ceil(decadesOf(highest)));
+  const ticks = Array.from({ length: decades + 1 }, (_, power) => 10 ** power / 10);
+  return { found, highest, ticks, level: (ms) => y + height - 6 - (decadesOf(ms) / decades) * (height - 26) };
+}
+
+function paintLatencyScale(y, height) {
+  const { ticks, level } = latencies(y, height);
+  pen.textBaseline = "middle";
+  for (const ms of ticks) {
+    const label = ms < 1000 ? `${ms} ms` : `${ms / 1000} s`;
+    pen.fillStyle = colour("line");
+    pen.fillRect(GUTTER, Math.round(level(ms)), width(), 1);
+    pen.fillStyle = colour("soft");
+    pen.fillText(label, GUTTER - 6 - pen.measureText(label).width, level(ms));
+  }
+}
+
+function paintLatency(y, height) {
+  const { found, highest, level } = latencies(y, height);
   pen.fillStyle = colour("soft");
   found.forEach((bin, index) => {
-    if (bin.count) pen.fillRect(GUTTER + index * BIN, y + height - level(bin.longest), BIN - 1, 3);
+    if (bin.count) pen.fillRect(GUTTER + index * BIN, level(bin.longest) - 1, BIN - 1, 3);
   });
-  scale(`slowest: ${highest.toFixed(1)} ms (logarithmic)`, y);
+  if (highest) scale(`slowest: ${highest.toFixed(1)} ms (logarithmic)`, y);
 }
 
 function scale(text, y) {

@@ -201,6 +201,7 @@ def test_a_long_wait_is_not_recorded_and_misses_no_limit(site, before_enter, mon
     assert len(result["expectations"]) == 1
     assert "This excludes" in result["sentence"]
     assert len(embedded((folder / "report.html").read_text())["unrecorded"]) == 1
+    assert "refused writes" in dict(embedded((folder / "report.html").read_text())["facts"])
     assert "not recorded" in (folder / "summary.md").read_text()
     assert "unrecorded" not in (folder / "history.jsonl").read_text()
 
