@@ -14,6 +14,8 @@ from .model import Health
 
 _EXECUTED: Final = frozenset({"ok", "conflict"})
 """The results of requests that this node has executed. It has refused or forwarded the others."""
+_REFUSED: Final = frozenset({"no_space", "over_quota", "overloaded"})
+"""The results of valid requests for which the cluster has no room."""
 _COMPOUND: Final = frozenset({"batch", "txn"})
 _ON_KEYS: Final = {
     name: row.writes
@@ -43,6 +45,10 @@ class Load(LoadStats, frozen=True, kw_only=True):
 
     nodes: dict[str, LoadStats] = {}
     """The nodes that answer."""
+    refused: float | None = None
+    """Writes per second for which there was no room. A batch or a transaction counts once."""
+    write_ms: float | None = None
+    """An estimate of the median latency of writes; None also if there were none."""
     cache_bytes: int | None = None
     """What counts towards ``cache_bytes_max``."""
     cache_bytes_max: int | None = None
@@ -65,6 +71,8 @@ class _Rates(NamedTuple):
     operations: float
     reads: float
     writes: float
+    refused: float
+    write_ms: float | None
     cpu_percent: float
     durations: Sequence[int]
     """Requests by duration, in the buckets of :mod:`raftcache.metrics`."""
@@ -99,6 +107,8 @@ class LoadMeter:
             keys=_highest(node.keys for node in nodes.values()),
             lag=_highest(node.lag for node in nodes.values()),
             nodes=nodes,
+            refused=_total([rates.refused for rates in known]) if known else None,
+            write_ms=max(known, key=lambda rates: rates.writes).write_ms if known else None,
             hit_percent=_hit_percent(known),
             **self._cache_fields(health.leader),
         )
@@ -148,12 +158,14 @@ def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
     counts = [late - early for late, early in zip(_counts(new), _counts(old), strict=True)]
     if min(*counts, *uses.values()) < 0:
         return None
-    reads, writes, *durations = counts
+    reads, writes, executed, refused, *durations = counts
     cpu = (new.process.cpu_seconds or 0.0) - (old.process.cpu_seconds or 0.0)
     return _Rates(
         (reads + writes) / seconds,
         reads / seconds,
         writes / seconds,
+        refused / seconds,
+        _write_ms(durations, min(writes, executed)),
         100 * cpu / seconds,
         durations,
         {name: round(count / seconds, 2) for name, count in uses.items()},
@@ -161,7 +173,7 @@ def _between(before: Status, after: Status, seconds: float) -> _Rates | None:
 
 
 def _counts(metrics: Metrics) -> list[int]:
-    """Return reads, writes, and the buckets of the latency."""
+    """Return reads, writes, executed and refused write requests, and the buckets of the latency."""
     batched = metrics.batched
     reads, writes = (batched.reads, batched.writes) if batched else (0, 0)
     for name, result, count in metrics.requests or ():
@@ -171,7 +183,27 @@ def _counts(metrics: Metrics) -> list[int]:
             writes += count
         elif name in _ON_KEYS:
             reads += count
-    return [reads, writes, *(metrics.latency.counts if metrics.latency else ())]
+    requests = [_write_requests(metrics, results) for results in (_EXECUTED, _REFUSED)]
+    return [reads, writes, *requests, *(metrics.latency.counts if metrics.latency else ())]
+
+
+def _write_requests(metrics: Metrics, results: frozenset[str]) -> int:
+    """Count the requests that can write, and that had one of these results."""
+    return sum(
+        count
+        for name, result, count in metrics.requests or ()
+        if result in results and (_ON_KEYS.get(name) or name in _COMPOUND)
+    )
+
+
+def _write_ms(durations: Sequence[int], writes: int) -> float | None:
+    """Estimate the median duration of the writes among these requests.
+
+    A node has one histogram for all requests. Only writes wait for disks, so they are taken to be
+    the slowest. If some reads are slower, the estimate is too high.
+    """
+    total = sum(durations)
+    return quantile_ms(durations, 1 - writes / total / 2) if 0 < writes <= total else None
 
 
 def _rate_fields(rates: Sequence[_Rates]) -> dict[str, Any]:

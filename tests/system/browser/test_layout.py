@@ -1,5 +1,6 @@
 """The page at several widths, with small and large clusters: what is visible, and where."""
 
+import json
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -151,6 +152,27 @@ def test_a_phone_shows_a_caption_with_the_parts_that_it_mentions(
         assert all(banner[3] <= top < bottom <= time[1] for _, top, _, bottom in shown), parts
     assert viewer.text("#more-logs") == ""
     assert viewer.tab.evaluate(COVERED) == []
+
+
+@pytest.mark.parametrize(("width", "height"), [(1280, 720), (390, 844), (375, 667)])
+def test_the_first_screen_of_a_play_says_what_becomes_of_writes(
+    viewer: LivePage, tmp_path: Path, width: int, height: int
+) -> None:
+    path = write_recording(tmp_path / f"w{width}.jsonl", names_of(3), PLAY)
+    load = {"t_ms": 3_100, "kind": "load", "nodes": {}, "writes": 9, "write_ms": 75, "refused": 60}
+    path.write_text(f"{path.read_text()}{json.dumps(load)}\n")
+    viewer.tab.set_viewport_size({"width": width, "height": height})
+    viewer.tab.set_input_files("#open", path)
+    viewer.see("#name", path.stem)
+
+    seek(viewer, "healthy")
+    viewer.tab.evaluate("scrollTo(0, 0)")
+
+    labels = viewer.tab.locator("#ring .label").all_text_contents()
+    assert {"9 writes/s", "≈ 75 ms each", "60 refused/s"} <= set(labels)
+    *shown, time = viewer.tab.evaluate(BOXES, "#ring, #caption, #time")
+    assert all(0 <= top < bottom <= time[1] for _, top, _, bottom in shown)
+    assert viewer.tab.evaluate(COLLISIONS) == []
 
 
 def test_parts_of_the_page_do_not_overlap_in_narrow_layouts(

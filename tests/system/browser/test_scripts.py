@@ -456,3 +456,50 @@ def test_a_shortened_list_keeps_its_worst_entries_in_order(tab):
 
     assert tab.evaluate(script, [9, 1, 7, 2, 0, 3, 0, 4]) == [9, 7, 0, 3, 0, 4]
     assert tab.evaluate(script, [0, 1, 2, 3, 4]) == [1, 2, 3, 4]
+
+
+LOOKS = """async ([health, changes]) => {
+    const { captionOf } = await import("./static/caption.js");
+    const { signOfNode } = await import("./static/signs.js");
+    const node = { id: "n1", isUp: true, condition: "ready", ...changes };
+    const view = { verdict: "degraded", leader: node, nodes: [node, node, node], ...health };
+    return { caption: captionOf(view, { feed: [] }), ...signOfNode(node) };
+}"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("node", "tone", "note"),
+    [
+        ({}, "good", None),
+        ({"disk": "full"}, "bad", "disk: full"),
+        ({"disk": "stalled", "disk_fault": "delay 9000 ms"}, "bad", "disk: stalled"),
+        ({"disk": "slow"}, "warn", "disk: recently slow"),
+        ({"disk_fault": "delay 70 ms"}, "warn", "disk: delay 70 ms"),
+        ({"disk": "full", "condition": "cut off"}, "warn", None),
+        ({"disk_fault": "full", "condition": "down", "isUp": False}, "bad", None),
+    ],
+)
+def test_a_node_with_a_bad_disk_looks_ill(tab, node, tone, note):
+    looks = tab.evaluate(LOOKS, [{}, node])
+
+    assert (looks["tone"], looks.get("note")) == (tone, note)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("health", "start"),
+    [
+        ({"writes": "refused"}, "The problem."),
+        ({"writes": "wait"}, "The problem."),
+        ({"writes": "wait", "leader": None, "verdict": "no leader"}, "The problem."),
+        ({"writes": "wait", "leader": None, "verdict": "no leader", "problems": []}, "There is no"),
+        ({"writes": "wait", "leader": None, "verdict": "no quorum"}, "Without a majority"),
+        ({"writes": ""}, "The leader copies"),
+        ({}, "The leader copies"),
+    ],
+)
+def test_the_caption_says_what_stops_writes(tab, health, start):
+    looks = tab.evaluate(LOOKS, [{"problems": ["the problem"], **health}, {}])
+
+    assert looks["caption"].startswith(start)

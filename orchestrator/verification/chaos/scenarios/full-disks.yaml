@@ -13,7 +13,7 @@ steps:
     disk: leader
     full: true
     when: ready
-    say: "The leader's disk is full, so it refuses new data. Watch whether a node with space takes over."
+    say: "The leader's disk fills up. New data is refused until a node with space takes over."
   - at: 12s
     heal: all
     say: "The disk has space again, so its node stops reporting no_space."

@@ -17,10 +17,10 @@ steps:
   - at: 10s
     disk: followers
     delay: 70ms
-    say: "All followers' disks are slow, so writes wait. Watch the operations per second."
+    say: "All followers' disks are slow, so writes are too. Watch how long each takes."
   - at: 17s
     heal: all
-    say: "The disks are fast again."
+    say: "The disks are fast again, and so are the writes."
   - at: 23s
     disk: leader
     delay: 30s
@@ -28,4 +28,4 @@ steps:
     say: "The leader's disk stalls. Watch who leads, and whether writes continue."
   - at: 31s
     heal: all
-    say: "The disk works again. Watch its node catch up."
+    say: "The disk works again. Its node catches up, but counts as slow for a while."

@@ -3,11 +3,12 @@
    `draw` takes what `Recording.at` returns, and the messages of `Messages.at`. */
 
 import { onPress, reconcile, set, shape, write } from "./dom.js";
-import { Labels } from "./labels.js";
+import { count, elapsed } from "./format.js";
+import { Labels, HEIGHT as LINE_HEIGHT } from "./labels.js";
 import { layOut } from "./layout.js";
 import { describeMessage } from "./messages.js";
 import { drawNode, newNode, RADIUS_WITH_ROLE, reachOf } from "./node_shape.js";
-import { dotOf, signOfCondition } from "./signs.js";
+import { dotOf, signOfNode } from "./signs.js";
 
 const MOVE_MS = 600;
 const DOT_RADIUS_MAX = 6;
@@ -41,6 +42,8 @@ export class ClusterPicture {
     this.drawGroups(view, labels);
     this.drawNodes(view, labels);
     this.drawLinks(view, labels);
+    // The frames of a partition leave no free corner. Once writes wait, the last figures are outdated.
+    if (groups.length === 1 && view.writes !== "wait") labelWrites(view, labels);
     this.drawMessages(view, flights, labels, { isSlow, isStill });
     reconcile(this.layers.labels, this.isMoving ? new Map() : labels.placed, () => shape("text"), (text, { x, y, style, text: words }) => {
       write(set(text, { class: `label ${style}`, x: x.toFixed(1), y: y.toFixed(1) }), words);
@@ -164,6 +167,16 @@ export class ClusterPicture {
   }
 }
 
+/* Says in the upper corners what became of the last second's writes, because the charts may be off the screen.
+   Each figure takes the first line that is free. */
+function labelWrites({ load: { writes, write_ms, refused } }, labels) {
+  const put = (key, text, tone, x) => [0.5, 1.5, 2.5, 3.5].some((line) => labels.put(key, text, `strong ${tone}`, x, line * LINE_HEIGHT));
+  const rate = (value) => count(value < 1 ? value : Math.round(value));
+  if (writes || refused) put("writes", `${rate(writes)} writes/s`, refused ? "" : "good", 0);
+  if (write_ms) put("latency", `≈ ${elapsed(Math.max(1, write_ms))} each`, "", 0);
+  if (refused) put("refused", `${rate(refused)} refused/s`, "bad", labels.width);
+}
+
 /* `places` are those of the messages. What a node says to several others is written once. */
 function labelMessages(places, view, labels) {
   for (const place of places.values()) labels.keepFree(place, DOT_RADIUS_MAX);
@@ -185,9 +198,8 @@ function noteOf(node, view, hasRole) {
   const votes = `${node.votes.length} of ${view.quorum} ${node.role === "pre_candidate" ? "pre-votes" : "votes"}`;
   if (node.votes.length && node.condition !== "cut off") return { rank: 0, text: votes, style: "strong" };
   const term = node.label === "cut off" && view.nodes.length <= 3 ? `, term ${node.term}` : ""; // larger groups have no room
-  const isReachable = node.isUp && node.condition !== "cut off";
-  if (node.disk_fault && isReachable) return { rank: node.role === "leader" ? 0 : 1, text: `disk: ${node.disk_fault}`, style: "strong warn" };
-  if (node.label) return { rank: node.role === "leader" ? 0 : 1, text: node.label + term, style: `strong ${signOfCondition(node.condition).tone}` };
+  const { tone, note = node.label + term } = signOfNode(node);
+  if (note) return { rank: node.role === "leader" ? 0 : 1, text: note, style: `strong ${tone}` };
   if (node.client_faults) return { rank: 1, text: `clients: ${node.client_faults}`, style: "strong warn" };
   if (node === view.leader) return { rank: 0, text: hasRole ? `term ${node.term}` : "leader", style: "strong" };
   return { rank: 2, text: node.isUp && view.nodes.length <= FEW_NODES ? `term ${node.term}` : "", style: "" };

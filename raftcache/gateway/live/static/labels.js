@@ -2,7 +2,7 @@
 
 import { widthOf } from "./canvas.js";
 
-const HEIGHT = 16;
+export const HEIGHT = 16;
 const PADDING = 3;
 
 const touches = (disc, { x, y, half }) => Math.hypot(Math.max(0, Math.abs(disc.x - x) - half), Math.max(0, Math.abs(disc.y - y) - HEIGHT / 2)) < disc.radius;

@@ -1,14 +1,14 @@
 /* The fields of a node, as the table of nodes and the selection show them. */
 
 import { UNKNOWN, bytes, count, duration, percent } from "./format.js";
-import { roleName } from "./signs.js";
+import { roleName, signOfDisk } from "./signs.js";
 
 /* What a node has said about itself only holds while it answers. */
 const whileUp = (field) => (node) => (node.isUp ? field(node) : UNKNOWN);
 const nameOf = (id) => (id === null ? "nobody" : id ?? UNKNOWN);
 
 export const NODE_FIELDS = {
-  state: (node) => node.label || node.condition,
+  state: (node) => node.label || (signOfDisk(node) ? `disk ${node.disk || "fault"}` : node.condition),
   role: (node) => roleName(node.role) || UNKNOWN,
   term: whileUp((node) => count(node.term)),
   follows: whileUp((node) => nameOf(node.leader)),
@@ -25,7 +25,7 @@ export const NODE_FIELDS = {
   address: (node) => node.address ?? UNKNOWN,
   alarms: whileUp((node) => node.alarms.join("\n") || (node.status ? "none" : UNKNOWN)),
   clients: whileUp((node) => node.client_faults || "no injected faults"),
-  disk: whileUp((node) => node.disk_fault || "no injected faults"),
+  disk: whileUp((node) => node.disk_fault || node.disk || "no injected faults"),
 };
 
 /* The fields that also apply to a gateway. */

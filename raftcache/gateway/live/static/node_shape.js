@@ -2,7 +2,7 @@
 
 import { fit, widthOf } from "./canvas.js";
 import { set, shape, write } from "./dom.js";
-import { ICONS, roleName, signOfCondition } from "./signs.js";
+import { ICONS, roleName, signOfNode } from "./signs.js";
 
 export const RADIUS_WITH_ROLE = 22; // smaller nodes only have room for their names
 
@@ -17,10 +17,10 @@ export function newNode() {
 
 export function drawNode(group, node, { place, radius, leads, isChosen }) {
   const [title, halo, disc, timer, name, role, sign] = group.children;
-  const { tone, icon } = signOfCondition(node.condition);
-  const description = [roleName(node.role), node.label || node.condition, node.isUp && `term ${node.term}`].filter(Boolean).join(", ");
+  const { tone, icon, note } = signOfNode(node);
+  const description = [roleName(node.role), node.label || node.condition, note, node.isUp && `term ${node.term}`].filter(Boolean).join(", ");
   set(group, {
-    class: `node ${node.role ?? "off"} ${tone}${leads ? " leads" : ""}`,
+    class: `node ${node.role ?? "off"} ${tone}${leads ? " leads" : ""}${note ? " ill" : ""}`,
     transform: `translate(${place.x.toFixed(1)} ${place.y.toFixed(1)})`,
     "aria-label": `${node.id}: ${description}`,
     "aria-pressed": String(isChosen),

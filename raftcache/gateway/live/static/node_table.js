@@ -2,7 +2,7 @@
 
 import { element, reconcile, set, write } from "./dom.js";
 import { GATEWAY_FIELDS, NODE_FIELDS } from "./node_fields.js";
-import { signOfCondition } from "./signs.js";
+import { signOfNode } from "./signs.js";
 
 const COLUMNS = ["state", "role", "address", "version", "term", "lag", "keys", "memory", "CPU", "uptime", "alarms"];
 const NUMBERS = new Set(["term", "lag", "keys", "memory", "CPU", "uptime"]);
@@ -25,7 +25,7 @@ export class NodeTable {
       const cell = (name) => row.cells[COLUMNS.indexOf(name) + 1].firstChild;
       const fields = node.isGateway ? GATEWAY_FIELDS : NODE_FIELDS;
       for (const name of COLUMNS) write(cell(name), fields[name]?.(node) ?? "");
-      set(cell("state"), { class: `badge ${signOfCondition(node.condition).tone}` });
+      set(cell("state"), { class: `badge ${signOfNode(node).tone}` });
       set(cell("role"), { "data-role": node.role });
       set(cell("alarms"), { class: node.alarms?.length ? "bad" : null });
     });

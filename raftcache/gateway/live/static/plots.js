@@ -11,9 +11,9 @@ const COLOURS = 6;
 const WHOLE_STEPS = 3; // an axis that is so long has no fractions
 
 /* A chart has lines for `fields` of the whole cluster, or a line for a field `ofNodes`.
-   A chart with `isOptional` is hidden while it has no value above zero. */
+   A chart with `isOptional` is hidden while it has no value above zero. So is the line of refused writes. */
 export const TRAFFIC_CHARTS = [
-  { title: "Operations per second", format: count, fields: { reads: "reads", writes: "writes" } },
+  { title: "Operations per second", format: count, fields: { reads: "reads", writes: "writes", refused: "refused" } },
   { title: "Latency of requests", format: milliseconds, fields: { median: "p50_ms", "99th percentile": "p99_ms" } },
 ];
 
@@ -57,7 +57,7 @@ export class Plots {
     const gaps = recording.periods().filter((period) => signOfVerdict(period.verdict).tone === "bad" && period.to > from && period.from < to);
     const latest = view.summary && to - points.at(-1)?.t_ms < (points.at(-1)?.valid_ms ?? VALID_MS) ? points.at(-1) : null;
     for (const { kind, chart } of this.charts) {
-      const series = this.seriesOf(kind, view);
+      const series = this.seriesOf(kind, view).filter(({ name, of }) => name !== "refused" || points.some(of));
       chart.figure.hidden = Boolean(kind.isOptional) && !series.some(({ of }) => points.some(of));
       chart.draw({ recording, points, from, to, marks, gaps, latest, series });
     }
@@ -65,7 +65,7 @@ export class Plots {
 
   /* There are fewer colours than a cluster may have nodes: the selected nodes get theirs first. */
   seriesOf({ fields, ofNodes }, view) {
-    if (fields) return Object.entries(fields).map(([name, field], n) => ({ name, colour: `series-${n}`, of: (point) => point[field] ?? null }));
+    if (fields) return Object.entries(fields).map(([name, field], n) => ({ name, colour: field === "refused" ? "text" : `series-${n}`, of: (point) => point[field] ?? null }));
     const first = view.nodes.length > COLOURS ? this.selection.nodesIn(view) : [];
     return [...new Set([...first, ...view.nodes])].map(({ id }, n) => (
       { name: id, colour: n < COLOURS ? `series-${n}` : null, of: (point) => point.nodes[id]?.[ofNodes] ?? null }

@@ -111,7 +111,7 @@ function legend() {
   return [
     element("ul", {}, node("leads", "leader", "It accepts the writes."), node("", "follower", "It keeps a copy."),
       node("pre_candidate", "asks for pre-votes"), node("candidate", "candidate", "It asks for votes."),
-      node("warn", "not ready", "It is cut off, behind or without a leader."), node("off bad", "down or paused"),
+      node("warn", "not healthy", "It is cut off, behind or without a leader, or its disk is slow."), node("off bad", "down or paused"),
       node("", "election timer", "The time left until it asks for pre-votes. It grows while elections fail.", "timer")),
     element("ul", {}, message("heartbeat", "heartbeat"), message("entries", "log entries"), message("stored", "follower's answer"),
       message("pre-vote", "pre-vote request"), message("pre-answer", "pre-vote answer"), message("vote", "vote request"), message("answer", "vote answer")),

@@ -9,6 +9,7 @@ export const ICONS = {
   alert: "M8 3.5v5.5m0 3.4v.1",
   question: "M5.5 5.8a2.5 2.5 0 1 1 3.8 2.1c-.9.5-1.3.9-1.3 1.7m0 3v.1",
   cut: "M2.5 8h2.5m6 0h2.5M9.5 3.5l-3 9",
+  disk: "M3.5 5c0-2.6 9-2.6 9 0s-9 2.6-9 0v6c0 2.6 9 2.6 9 0V5",
   dots: "M3.5 8h.1m4.4 0h.1m4.4 0h.1",
   star: "M8 2.5l1.7 3.6 3.8.5-2.8 2.7.7 3.9L8 11.3l-3.4 1.9.7-3.9-2.8-2.7 3.8-.5z",
   pause: "M5.5 4v8m5-8v8",
@@ -36,10 +37,23 @@ const CONDITIONS = {
   down: { tone: "bad", icon: "cross" },
   removed: { tone: "idle", icon: "cross" },
 };
+const DISKS = {
+  slow: { tone: "warn", text: "recently slow" }, // a node remembers a slow write for some time
+  stalled: { tone: "bad", text: "stalled" },
+  full: { tone: "bad", text: "full" },
+};
 
 export const signOfVerdict = (verdict) => VERDICTS[verdict] ?? UNKNOWN;
-export const signOfCondition = (condition) => CONDITIONS[condition] ?? UNKNOWN;
+export const signOfNode = (node) => signOfDisk(node) ?? CONDITIONS[node.condition] ?? UNKNOWN;
 export const roleName = (role) => (role === "pre_candidate" ? "pre-vote" : role ?? "");
+
+/* Returns the sign and the note of a node with a bad disk, or null. It is worse to be down or cut off.
+   An injected fault shows before the node has noticed it. Older recordings lack `disk`. */
+export function signOfDisk({ disk, disk_fault, isUp, condition }) {
+  if (!(disk || disk_fault) || !isUp || condition === "cut off") return null;
+  const { tone, text } = DISKS[disk] ?? DISKS.slow;
+  return { tone, icon: "disk", note: `disk: ${tone === "bad" ? text : disk_fault || text}` };
+}
 
 /* Returns the sign of a message: a diamond for those of a pre-vote, else a circle. */
 export function dotOf(kind, r) {

@@ -38,6 +38,30 @@ def test_only_executed_operations_on_keys_count():
     assert (load.nodes["n1"].operations, load.keys, load.memory_bytes) == (10, 7, 9)
 
 
+def test_writes_without_room_count_as_refused():
+    refused = [("set", "no_space", 6), ("txn", "over_quota", 2), ("incr", "overloaded", 2)]
+    others = [("set", "forwarded", 9), ("set", "timeout", 9), ("get", "overloaded", 9)]
+
+    load = measured({"n1": status(1)}, {"n1": status(3, *refused, *others)})
+
+    assert (load.refused, load.writes, load.write_ms) == (5, 0, None)
+
+
+@pytest.mark.parametrize("reads", [0, 10_000])
+@pytest.mark.parametrize(
+    ("op", "batched", "expected"), [("set", 0, 75), ("batch", 500, 75), ("batch", 0, None)]
+)
+def test_fast_reads_do_not_hide_how_long_writes_take(reads, op, batched, expected):
+    counts = [reads, *EMPTY[1:]]
+    counts[BOUNDS_SECONDS.index(0.1)] = 10
+    metrics = {"latency": {"counts": counts}, "batched": {"reads": 0, "writes": batched}}
+    leader = status(2, ("get", "ok", reads), (op, "ok", 10), **metrics)
+
+    load = measured({"n1": status(1), "n2": status(1)}, {"n1": status(2), "n2": leader})
+
+    assert load.write_ms == expected
+
+
 def test_the_operations_of_batches_count_instead_of_the_batches():
     before = status(1, batched={"reads": 0, "writes": 0})
     after = status(2, ("batch", "ok", 2), ("txn", "ok", 1), batched={"reads": 900, "writes": 5})
