@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 
 from raftcache.monitoring.health.disks import STALLING_DELAY_MS
 from raftcache.monitoring.health.writes import stores_votes
+from raftcache.raft.election_timeout import BACKOFF_MS_MAX
 
 from ...progress import Deadline
 from .view import ClusterView
@@ -20,6 +21,7 @@ ELECTION_SECONDS_MAX = 60.0
 If every message takes a second, an election takes about 20 s, and 35 s if votes split.
 """
 _POLL_SECONDS = 0.01
+_VOTE_TYPES = frozenset({"PreVote", "PreVoteResponse", "RequestVote", "RequestVoteResponse"})
 
 
 def is_electing(view: ClusterView) -> bool:
@@ -35,7 +37,18 @@ def is_electing(view: ClusterView) -> bool:
     terms = {name: statuses[name].term or 0 for name in able}
     latest = max(terms.values(), default=0)
     leaderless = [name for name in able if not statuses[name].leader or terms[name] < latest]
-    return diagnosis.can_elect(leaderless)
+    return diagnosis.can_elect(leaderless, diagnosis.cuts | _links_without_votes(view))
+
+
+def _links_without_votes(view: ClusterView) -> set[tuple[str, str]]:
+    """Return the links on which injected faults drop all votes, or delay them for too long."""
+    return {
+        (name, rule["peer"])
+        for name, status in view.reported.items()
+        for rule in status.faults
+        if rule.get("drop") == 1 or rule.get("delay_ms", 0) >= BACKOFF_MS_MAX
+        if not rule.get("types") or _VOTE_TYPES.intersection(rule["types"])
+    }
 
 
 def allow_for_election(deadline: Deadline, view: ClusterView) -> None:

@@ -99,6 +99,23 @@ def test_an_election_needs_a_majority_that_can_vote_and_has_no_leader(third, exp
     assert is_electing(with_n3(third)) == expected
 
 
+@pytest.mark.parametrize(
+    ("rule", "expected"),
+    [
+        ({"drop": 1, "types": ["RequestVote"]}, False),
+        ({"drop": 1, "types": ["AppendEntries", "PreVoteResponse"]}, False),
+        ({"drop": 1, "types": ["AppendEntries"]}, True),
+        ({"drop": 0.5, "types": ["RequestVote"]}, True),
+        ({"delay_ms": 4_999}, True),
+        ({"delay_ms": 5_000}, False),
+    ],
+)
+def test_an_election_needs_links_that_deliver_votes(rule, expected):
+    third = answering("n3", faults=[{"peer": "n2", "direction": "out", **rule}])
+
+    assert is_electing(with_n3(third)) == expected
+
+
 def test_a_leader_that_only_the_command_cannot_reach_is_no_election():
     nodes = node("n1", state="silent"), answering("n2", "n1"), answering("n3", "n1")
 
