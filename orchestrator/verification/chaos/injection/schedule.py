@@ -100,8 +100,7 @@ def _execute(
     ``left_ms`` is what is left of the time for all waits.
     """
     if not due.step.when_ready:
-        faults.fire(due)
-        return 0
+        return int(min(faults.fire(due).waited_ms, max(0, left_ms)))
     limit_ms = min(WAIT_MS_MAX * readiness.patience, left_ms)
     wait = await_ready(faults, due, readiness, go_on, notify, limit_ms=limit_ms)
     if wait is None:

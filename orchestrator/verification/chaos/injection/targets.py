@@ -12,11 +12,11 @@ from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.paths import Paths
 from ....hosting.folder.state import load_existing, update_state
 from ....hosting.lifecycle.process_faults import accepts_fault
-from ....hosting.selection import observe_for_selectors
+from ....hosting.selection import LEADER_SECONDS_MAX, observe_for_selectors
 from ..scenario import LINK_FAULTS, PROCESS_FAULTS, Step
 from .link_steps import cuts_off_leader, plan
 from .process_pool import ProcessPool
-from .record import Fault
+from .record import Fault, whole_ms_now
 
 MAJORITY_SECONDS_MAX = 1.0
 """How long a selector waits for a leader while there is no majority. A fault may soon end."""
@@ -36,13 +36,18 @@ def choose_nodes(
 ) -> LinkFault | None:
     """Give a fault its nodes and the leader, or the reason to skip it; return its links, if any.
 
-    ``view`` is the present state of the cluster, if it is known.
+    ``view`` is the present state of the cluster, if it is known. If the selector has waited for a
+    slow election, the fault records that wait, so that later steps move as after ``when: ready``.
     """
     state = load_existing(paths)
     selectors = [] if step.action == "run" else step.selector.split()
+    began_ms = whole_ms_now()
     view = view or observe_for_selectors(
         paths, state, selectors, ask_seconds=_LOOK_SECONDS, majority_seconds=MAJORITY_SECONDS_MAX
     )
+    waited_ms = whole_ms_now() - began_ms
+    if view.leader and waited_ms > LEADER_SECONDS_MAX * state.slowness * 1_000:
+        fault.waited_ms, fault.waited_for = fault.waited_ms + waited_ms, "a leader"
     if load_existing(paths).saw_leader(view.leader, view.term):  # for the selector `old-leader`
         with update_state(paths, "chaos") as state:
             state.saw_leader(view.leader, view.term)

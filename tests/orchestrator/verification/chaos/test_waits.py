@@ -9,7 +9,9 @@ from msgspec.structs import replace
 from orchestrator import progress
 from orchestrator.admin.faults import FaultList, LinkFault, ProcessFault
 from orchestrator.admin.links import cuts_around
-from orchestrator.verification.chaos.injection import schedule
+from orchestrator.hosting.config.spec import Spec
+from orchestrator.hosting.folder.state import new_state
+from orchestrator.verification.chaos.injection import schedule, targets
 from orchestrator.verification.chaos.injection.schedule import WAIT_MS_MAX, drive, find_missing
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.scenario import plan
@@ -33,6 +35,7 @@ class World:
 
     def __init__(self, monkeypatch):
         self.now_ms = self.ready_ms = self.overdue_until_ms = self.repaired_ms = self.step_ms = 0
+        self.election_ms = 0
         self.log, self.notes = [], []
         for name, fake in {
             "whole_ms_now": lambda: self.now_ms,
@@ -62,7 +65,8 @@ class World:
 
     def fire(self, due, wait=None):
         self.log.append((self.now_ms, due.step.selector, wait and (wait.ms, wait.reason)))
-        self.now_ms += self.step_ms
+        self.now_ms += self.step_ms + self.election_ms
+        return SimpleNamespace(waited_ms=self.election_ms)
 
     def skip(self, due, reason, _wait=None):
         self.log.append((self.now_ms, due.step.selector, reason))
@@ -108,6 +112,37 @@ def test_a_step_waits_longer_for_an_election(world, monkeypatch, elected_ms, out
     )
 
     assert world.run("{at: 1s, kill: n1, when: ready}") == [(61_000, "n1", outcome)]
+
+
+@pytest.mark.parametrize(
+    ("election_ms", "view", "recorded_ms"),
+    [(3_000, READY, 0), (3_001, READY, 3_001), (3_001, ELECTING, 0)],
+)
+def test_a_selector_records_its_wait_for_a_slow_election(
+    monkeypatch, election_ms, view, recorded_ms
+):
+    state = new_state(Spec(), 3, 7400)
+    state.saw_leader(view.leader, view.term)
+    monkeypatch.setattr(targets, "load_existing", lambda _: state)
+    monkeypatch.setattr(targets, "observe_for_selectors", lambda *_, **__: view)
+    monkeypatch.setattr(targets, "whole_ms_now", iter([0, election_ms]).__next__)
+    monkeypatch.setattr(targets, "_choose", lambda *_, **__: None)
+    fault = SimpleNamespace(waited_ms=0)
+
+    targets.choose_nodes(None, fault, SimpleNamespace(action="kill", selector="leader"), None)
+
+    assert fault.waited_ms == recorded_ms
+
+
+def test_the_wait_of_a_selector_moves_later_steps_within_the_time_for_all_waits(world):
+    world.election_ms = 30_000
+
+    assert world.run("{every: 1s, kill: leader}") == [
+        (1_000, "leader", None),
+        (32_000, "leader", None),
+        (63_000, "leader", None),
+        (93_000, "leader", "the run ended before its turn"),
+    ]
 
 
 def test_a_step_waits_for_a_fault_that_was_planned_to_end_before_it(world):
