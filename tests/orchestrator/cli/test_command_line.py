@@ -2,14 +2,19 @@
 
 import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from orchestrator.cli import main
+from orchestrator.cli.commands.config import write_cluster_file
 from orchestrator.cli.console import printable
 from orchestrator.cli.registry import ENTRIES, EVERYDAY, LISTED, WITH_ENDPOINTS
+from orchestrator.hosting.config.spec import PASSWORD_VARIABLE
+from orchestrator.hosting.lifecycle.planning import observation
 from raftcache import __version__
 from raftcache.storage import snapshot_format, wal_format
+from tests.support.shell import run_here
 
 Captured = pytest.CaptureFixture[str]
 
@@ -138,9 +143,7 @@ def test_usage_error_exits_64(arguments: list[str], message: str, capsys: Captur
     assert printed.err.startswith(f"bin/cluster: {message}")
 
 
-@pytest.mark.parametrize(
-    "verb", ["up --dry-run", "down", "status", "ps", "kill n1", "get a", "logs", "start"]
-)
+@pytest.mark.parametrize("verb", ["down", "status", "ps", "kill n1", "get a", "logs", "start"])
 def test_every_verb_reports_a_missing_cluster_yaml(verb: str, capsys: Captured) -> None:
     assert main(verb.split()) == 69
 
@@ -262,6 +265,22 @@ def test_a_dry_run_makes_nothing(empty_folder: Path, capsys: Captured) -> None:
 
     assert "would start a new cluster, 'demo', of 2 nodes" in capsys.readouterr().out
     assert not (empty_folder / ".cluster").exists()
+
+
+@pytest.mark.parametrize("options", [(), ("--plaintext",), ("--wipe", "--nodes", "1")], ids=str)
+def test_a_dry_run_plans_with_the_file_that_up_would_write(empty_folder, monkeypatch, options):
+    for name, answer in {"is_free": True, "describe_users": []}.items():  # The ports are fixed.
+        monkeypatch.setattr(observation, name, Mock(return_value=answer))
+    monkeypatch.setenv(PASSWORD_VARIABLE, "a-long-enough-password")
+    dry_run = ("up", "--dry-run", "--json", *options)
+
+    code, out, err = run_here(*dry_run)
+
+    assert (code, list(empty_folder.iterdir())) == (0, []), err
+    plan = json.loads(out)
+    assert plan["steps"].pop(0)["action"] == "write_file"
+    write_cluster_file(empty_folder, print, plaintext="--plaintext" in options)
+    assert plan == json.loads(run_here(*dry_run)[1])
 
 
 def test_internal_error_prints_one_line_and_saves_the_traceback(

@@ -226,6 +226,17 @@ def test_the_dry_run_foretells_what_happens_to_a_paused_gateway_and_a_stopped_cl
         shell.document("up")
 
 
+def test_the_dry_run_foretells_the_restart_of_a_gateway_that_is_still_starting(shell, monkeypatch):
+    edit(shell, nodes=1, gateway={"http": "auto"})
+    shell.document("up")
+    monkeypatch.setattr(gateway, "_read_report", lambda *_: None)
+    monkeypatch.setattr(gateway, "is_answering", lambda *_: False)
+
+    assert "would change nothing" in shell("up", "--dry-run")[1]
+    edit(shell, nodes=1, gateway={"http": "auto", "redis": "auto"})
+    assert "would restart the gateway" in shell("up", "--dry-run")[1]
+
+
 def test_a_node_that_refuses_an_edit_gets_its_settings_back(shell, monkeypatch):
     shell.document("up")
     edit(shell, **LIMIT)

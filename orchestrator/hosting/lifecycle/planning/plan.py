@@ -16,6 +16,7 @@ from ..differences import AppliedSetting, Comparison
 class Action(StrEnum):
     """The kinds of steps, in the order in which `up` executes them."""
 
+    WRITE_FILE = auto()
     REACH_SUPERVISOR = auto()
     KILL_LEFTOVERS = auto()
     AWAIT_STOP = auto()

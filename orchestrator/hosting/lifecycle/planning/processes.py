@@ -67,10 +67,12 @@ def compare_gateway(paths: Paths, request: Request, seen: Observed) -> None:
     """Record in ``seen`` which settings the gateway would get, and whether it must restart."""
     state, spec = target_of(request, seen)
     seen.wanted_gateway = gateway.wanted_settings(paths, state, spec)
-    if GATEWAY in seen.builds and state.has_gateway:  # `up` waits for one that is still starting.
+    if GATEWAY in seen.builds and state.has_gateway:
         seen.gateway_must_restart = gateway.must_restart(paths, state, spec, seen.view)
         if not (seen.running_nodes or seen.starts_other_build):  # All nodes get the new build.
             seen.gateway_must_restart |= seen.builds[GATEWAY] != request.build
+    elif GATEWAY in seen.running and state.has_gateway:
+        seen.gateway_must_restart = gateway.must_restart_once_started(paths, state, spec)
 
 
 def _move_bytes(spec: Spec, seen: Observed, view: ClusterView) -> int:
