@@ -69,7 +69,7 @@ def checked_dry_runs(monkeypatch):
 
 
 def _observe(paths):
-    if (state := load(paths)) is None:
+    if (state := load(paths)) is None or not state.bootstrapped:
         return _Facts("", {}, set(), {})
     supervisor = Supervisor(paths)
     children = filter(None, [*supervisor.children().values(), supervisor.gateway()])

@@ -11,7 +11,7 @@ from tests.support.redis_gateway import Wire
 from tests.support.shell import SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import BOUND_S, wait_until
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("checked_dry_runs")]
 
 BASE = SMALL_LOG + "base_port: auto\nnodes: 1\n"
 GATEWAY = "gateway: {redis: auto}\n"
@@ -157,6 +157,12 @@ def test_another_build_is_reported_until_all_processes_run_it(tmp_path):
         assert "the gateway still runs an old build" in shell("restart", "n2")[2]
 
         assert shell.document("up")["gateway"]["build"] != gateway["build"]
+
+        shell.document("stop", "n1,n2", "--no-wait")
+        with (tmp_path / "raftcache/__init__.py").open("a") as code:
+            code.write("# a third commit\n")
+        shell.document("up")  # No node tells the dry run that the gateway will be outdated.
+        assert differences(shell) == {}
 
         shell.root = ROOT  # supervisord does not start the code of this installation.
         assert differences(shell)["n1"] == (["build"], f"bin/cluster down && {UP}")

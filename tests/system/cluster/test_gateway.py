@@ -33,7 +33,7 @@ YAML = (
     + "base_port: auto\nnodes: 1\nlimits: {clients: 200, value: 1KiB}\ngateway: {http: auto}\n"
 )
 
-pytestmark = pytest.mark.processes
+pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("checked_dry_runs")]
 
 
 @pytest.fixture(scope="module")
