@@ -254,3 +254,16 @@ def test_a_node_that_was_full_long_before_its_election_hands_over_at_once():
     node.raft.state.is_disk_short = True
 
     assert ticks_until(watch, lambda: node.raft.state.transfer_target) == 1
+
+
+@pytest.mark.parametrize(("full", "successor"), [("n3", "n2"), ("n2 n3", None), ("n1 n2 n3", "n3")])
+def test_a_slow_leader_with_space_does_not_hand_over_to_a_full_node(full, successor):
+    """That node would refuse new data, and soon hand the leadership back."""
+    node = leading()
+    state, watch = node.raft.state, DiskWatch(node, SimpleNamespace(write_ticks=LONGEST))
+    for name, known in {"n1": state, **state.progress}.items():
+        known.is_disk_short = name in full
+
+    watch.on_tick()
+
+    assert state.transfer_target == successor
