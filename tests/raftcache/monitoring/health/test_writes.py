@@ -85,6 +85,19 @@ def test_the_first_problem_names_each_node_with_its_cause():
     assert [node.word for node in health.nodes[:3]] == ["ready", "disk stalled", "disk full"]
 
 
+@pytest.mark.parametrize("fault", ["slow", "stalled", "full"])
+def test_the_summary_names_the_bad_disk_of_a_node_that_is_behind(fault):
+    health = judged(3, n2={**FAULTS[fault], "caught_up": False})
+
+    assert health.summary.endswith(f"2 of 3 nodes are ready, the disk of n2 is {fault}")
+
+
+def test_the_summary_does_not_repeat_the_disks_that_stop_writes():
+    behind = {**FAULTS["stalled"], "caught_up": False}
+
+    assert judged(3, n2=behind, n3=behind).summary.endswith("1 of 3 nodes are ready")
+
+
 @pytest.mark.parametrize("reason", [None, "replay"], ids=["present", "0.9.0"])
 @pytest.mark.parametrize(
     ("follower", "problem"),
