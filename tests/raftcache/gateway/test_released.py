@@ -162,7 +162,8 @@ def test_the_cluster_view_has_the_fields_of_the_release():
     with gateway_with_store() as running:
         view = json.loads(running.ask("GET", "/api/v1/cluster").body)
 
-    assert set(view) - {"gateway_build"} == {"cluster", "leader", "term", "nodes"}
+    added = {"gateway_build", "verdict", "problems", "may_fail"}
+    assert set(view) - added == {"cluster", "leader", "term", "nodes"}
     assert set(view["nodes"][0]) - {"build"} == {
         "id",
         "client",
