@@ -158,7 +158,8 @@ def test_a_phone_shows_a_caption_with_the_parts_that_it_mentions(
 def test_the_first_screen_of_a_play_says_what_becomes_of_writes(
     viewer: LivePage, tmp_path: Path, width: int, height: int
 ) -> None:
-    path = write_recording(tmp_path / f"w{width}.jsonl", names_of(3), PLAY)
+    play = {**PLAY, "caption": "All disks are full."}
+    path = write_recording(tmp_path / f"w{width}.jsonl", names_of(3), play)
     load = {"t_ms": 3_100, "kind": "load", "nodes": {}, "writes": 9, "write_ms": 75, "refused": 60}
     path.write_text(f"{path.read_text()}{json.dumps(load)}\n")
     viewer.tab.set_viewport_size({"width": width, "height": height})
@@ -173,6 +174,18 @@ def test_the_first_screen_of_a_play_says_what_becomes_of_writes(
     *shown, time = viewer.tab.evaluate(BOXES, "#ring, #caption, #time")
     assert all(0 <= top < bottom <= time[1] for _, top, _, bottom in shown)
     assert viewer.tab.evaluate(COLLISIONS) == []
+
+
+def test_a_short_phone_shows_the_logs_if_the_caption_mentions_them(
+    viewer: LivePage, tmp_path: Path
+) -> None:
+    viewer.tab.set_viewport_size({"width": 375, "height": 667})
+    show(viewer, tmp_path, names_of(3), {**PLAY, "caption": "Watch its log: it commits nothing."})
+    seek(viewer, "healthy")
+    viewer.tab.evaluate("scrollTo(0, 0)")
+
+    banner, log, time = viewer.tab.evaluate(BOXES, "#scenario, #log, #time")
+    assert banner[3] <= log[1] < log[3] <= time[1]
 
 
 def test_parts_of_the_page_do_not_overlap_in_narrow_layouts(

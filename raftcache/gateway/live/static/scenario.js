@@ -50,6 +50,7 @@ function drawPlay(play, isStale) {
   const end = play.verdict === "ok" && !hasLoad ? "unchecked" : play.verdict || play.phase;
   const [tone, headline] = ENDS[end] ?? [isStale ? "idle" : null, ""];
   set(byId("scenario"), { class: tone, "data-phase": play.phase, "data-number": play.number });
+  byId("scenario").toggleAttribute("data-mentions-logs", !headline && /\blogs?\b/i.test(play.caption));
   writeLine("scenario-name", play.name);
   write(byId("scenario-count"), play.number ? `step ${play.number} of ${play.steps}` : "");
   set(byId("scenario-progress"), { max: play.steps || 1, value: play.number });
