@@ -21,7 +21,7 @@ TIME_BUGS = (
         "nothing ends early because a leader was paused",
         Edit(
             f"{_TIME}:ClusterTime._time_at",
-            "min(clock_ms - self._clock_ms, self._step_ms_max)",
+            "min(clock_ms - self._clock_ms, self._step_ms_max - self._slept_ms)",
             "clock_ms - self._clock_ms",
         ),
     ),

@@ -76,6 +76,7 @@ PLACES = [
             "orchestrator/hosting/processes/process": 1,
             "orchestrator/hosting/supervision/supervisor": 8,
             "raftcache/common/system/process_state": 2,
+            "raftcache/node/faulty_files": 1,
             "raftcache/storage/files": 5,
         },
     ),
