@@ -6,7 +6,7 @@ import pytest
 
 from raftcache.node.settings_file import options_of, tick_ms_of
 from raftcache.raft.election_timeout import backed_off
-from raftcache.raft.messages import PreVote, PreVoteResponse, RequestVoteResponse
+from raftcache.raft.messages import PreVote, PreVoteResponse, RequestVote, RequestVoteResponse
 from raftcache.raft.types import RaftOptions
 from raftcache.settings import SharedSettings
 
@@ -49,6 +49,21 @@ def leader_after(*, elections):
 
 def test_the_timeout_of_a_candidate_doubles_after_the_first_retry_up_to_the_limit():
     assert campaign(core(options=OPTIONS), 7) == [6, 6, 12, 24, 48, 60, 60]
+
+
+def test_a_candidate_repeats_unanswered_requests_after_each_configured_timeout():
+    """Otherwise one lost message would cost the whole timeout that has backed off."""
+    raft = core(options=OPTIONS)
+    campaign(raft, 3)
+    turn(raft, RequestVoteResponse("n2", "n1", 3, vote_granted=False))
+
+    sent = [
+        (count, request.target, request.term)
+        for count in range(1, 4 * TIMEOUT + 1)
+        for request in of(tick(raft, 1), RequestVote)
+    ]
+
+    assert sent == [(6, "n3", 3), (12, "n3", 3), (18, "n3", 3)]
 
 
 def test_a_voter_backs_off_like_its_candidate():
