@@ -42,10 +42,10 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def word(self) -> str:
         """The condition for a table, or a more exact word if there is one."""
-        if self.disk in {"full", "stalled"} and self.condition in {"ready", "behind"}:
-            return f"disk {self.disk}"
         if self.label in {"no leader", "joining", TAKING_OVER, APPLYING}:
             return self.label
+        if self.disk in {"full", "stalled"} and self.condition in {"ready", "behind"}:
+            return f"disk {self.disk}"
         return self.state if self.condition in {"down", "unknown"} else self.condition
 
 
