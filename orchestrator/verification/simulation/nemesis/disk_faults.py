@@ -182,8 +182,11 @@ def _is_needed(segment: str, segments: list[str], files: dict[str, bytes]) -> bo
     """Return whether a node certainly can't start without a segment."""
     if decode_header(files[segments[-1]], SECTOR_BYTES) is None:
         return False  # The newest segment may not be a part of the log yet.
-    has_had_snapshots = any("snapshot" in file for file in files)
-    return segment != segments[0] or not has_had_snapshots
+    if segment != segments[0]:
+        return True
+    if segments[1:] and not decode_segment_header(files[segments[1]][:SECTOR_BYTES], "").last_index:
+        return False  # It has only terms and votes, and the next segment repeats the last of them.
+    return not any("snapshot" in file for file in files)
 
 
 def _damaged_sectors(random: Random, content: bytes, how: str) -> tuple[int, bytes]:

@@ -13,6 +13,7 @@ from orchestrator.verification.simulation.nemesis.injector import FaultInjector
 from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.verdict.liveness import heal_cluster
 from raftcache.raft.messages import PreVote, PreVoteResponse
+from tests.raftcache.storage.builders import batch, entry, make, reopen
 from tests.support.simulated_nodes import elected, fill, keep_copies
 
 from .helpers import faults_on
@@ -144,3 +145,18 @@ def test_snapshot_is_damaged_only_if_the_older_one_is_kept(kept):
     cluster.run_until(lambda: len(cluster.hosts[leader].snapshots()) == 2)
 
     assert disk_faults.corrupt_snapshot(faults_on(cluster, leader), Random(1)) is (kept == 2)
+
+
+@pytest.mark.parametrize("has_entry", [False, True])
+def test_a_first_segment_with_only_votes_is_not_needed(tmp_path, has_entry):
+    """Each segment begins with the term and the vote, so a node rightly starts without it."""
+    make(str(tmp_path))
+    wal, _ = reopen(str(tmp_path))
+    for term in range(1, 20):
+        wal.write([batch(*([entry(1)] if has_entry and term == 1 else []), term=term)])
+        wal.sync()
+    wal.close(clean=True)
+    files = {path.name: path.read_bytes() for path in sorted(tmp_path.glob("wal-0*.seg"))}
+
+    assert len(files) > 1
+    assert disk_faults._is_needed(min(files), list(files), files) == has_entry
