@@ -343,7 +343,8 @@ def test_unanswered_keepalives_suspend_then_lose_the_session(connect, store):
         seen = listening(client)
         client.set("k", "v")
         client.until(lambda seen=seen: State.LOST in seen)
-        assert seen == [state for state in states if state in seen]
+        first = seen[: seen.index(State.LOST) + 1]  # A write that stalls opens a second session.
+        assert first == [state for state in states if state in first]
         if seen == states:
             break
 
