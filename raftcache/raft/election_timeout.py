@@ -4,9 +4,11 @@ The paper assumes that an election takes much less time than this timeout (§5.6
 links it takes longer, and each candidate would give up before its votes arrive. So, unlike in the
 paper, the timeout backs off: it doubles with each further term that begins without a leader.
 
-A server counts only the terms in which it has voted. So it keeps its timeout while it can't reach a
-majority, and also when it returns: the terms that it has missed may have had leaders. Safety does
-not depend on any timeout (§5.6), and read leases have a duration of their own.
+Pre-elections begin no term, so a server keeps its timeout while it can't reach a majority. The
+first term that it adopts after a leader counts only if it votes in that term, because it may have
+missed an election that succeeded. Later terms always count, so that all servers back off together.
+
+Safety does not depend on any timeout (§5.6), and read leases have a duration of their own.
 """
 
 from .state import RaftState

@@ -98,6 +98,17 @@ def test_terms_that_a_server_has_missed_are_no_failed_elections():
     assert campaign(raft, 3) == [6, 6, 12]
 
 
+def test_a_server_backs_off_although_no_request_for_its_vote_arrives():
+    """On slow disks, a term often ends before its candidate has stored its own vote."""
+    raft = core("n1", 1, options=OPTIONS)
+    waits = []
+    for term in range(2, 7):
+        turn(raft, PreVoteResponse("n2", "n1", term, candidate_term=term, vote_granted=False))
+        waits.append(ticks_until_pre_vote(raft))
+
+    assert waits == [6, 6, 12, 24, 48]
+
+
 def test_a_late_vote_in_a_term_with_a_leader_does_not_count():
     raft = core(options=OPTIONS)
 
