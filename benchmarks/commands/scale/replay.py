@@ -106,10 +106,9 @@ def measure_starts(cluster: Cluster, steps: Steps, seconds: float) -> Starts:
     view = cluster.wait("leader")
     follower = next(node.name for node in view.nodes if node.name != view.leader)
     take_snapshots(cluster, [follower])
-    index = run_until_snapshot(cluster, steps, follower)
+    _, index, _ = run_until_snapshot(cluster, steps, [follower])
     cluster.kill(follower)
-    [newest] = cluster.paths.data(follower).glob(f"snapshot-{index:020d}-*")
-    newest.unlink()
+    delete_snapshot(cluster, follower, index)
     longest_log = time_start(cluster)
 
     cluster.kill(follower)
@@ -123,19 +122,31 @@ def measure_starts(cluster: Cluster, steps: Steps, seconds: float) -> Starts:
     return Starts(longest_log, after_absence, time_start(cluster), size_bytes / 1e6)
 
 
-def run_until_snapshot(cluster: Cluster, steps: Steps, name: str) -> int:
-    """Continue a load until a node has completed a snapshot. Return the index of the snapshot."""
+def run_until_snapshot(cluster: Cluster, steps: Steps, names: list[str]) -> tuple[str, int, int]:
+    """Continue a load until one of these nodes has completed a snapshot.
+
+    Return that node, the index of its snapshot, and the number of operations meanwhile.
+    """
     events = subscribe(
-        [node.events for node in cluster.state.nodes if node.name == name], poll_ms=0
+        [node.events for node in cluster.state.nodes if node.name in names], poll_ms=0
     )
+    operations = 0
     while (event := next(events)) is None or event["kind"] != "snapshot_taken":
         if event is None:
-            next(steps)
-    return int(event["index"])
+            operations += next(steps)
+    return event["node"], event["index"], operations
+
+
+def delete_snapshot(cluster: Cluster, name: str, index: int) -> int:
+    """Delete a snapshot of a node that is down, and return its bytes."""
+    [file] = cluster.paths.data(name).glob(f"snapshot-{index:020d}-*")
+    size_bytes = file.stat().st_size
+    file.unlink()
+    return size_bytes
 
 
 def time_start(cluster: Cluster) -> float:
-    """Start the node that is down, and return the seconds until it has caught up."""
+    """Start the nodes that are down, and return the seconds until they have caught up."""
     began = time.monotonic()
     cluster.start(seconds=WAIT_SECONDS_MAX)
     return time.monotonic() - began
