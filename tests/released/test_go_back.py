@@ -58,8 +58,9 @@ def test_a_backup_of_nodes_of_the_last_release_has_no_deleted_data_and_restores_
         new.end()
 
 
-def test_a_release_with_the_same_format_continues_without_a_restore(tmp_path):
-    check_out("0.8.0", tmp_path)
+@pytest.mark.parametrize("release", ["0.8.0", "0.9.0"])
+def test_a_release_with_the_same_format_continues_without_a_restore(release, tmp_path):
+    check_out(release, tmp_path)
     old = Shell(tmp_path, YAML, root=tmp_path)
     new = Shell(tmp_path, (tmp_path / "cluster.yaml").read_text())
     try:

@@ -125,3 +125,39 @@ def program() -> Iterator["subprocess.Popen[str]"]:
             yield process
         finally:
             process.kill()
+
+
+def test_the_steps_for_jobs_share_a_queue_with_the_python_client(raft_cluster: RaftCluster) -> None:
+    def key(folder: str, job: int) -> str:
+        return f"queue/mail/{folder}/{job:019d}" + ("" if "claims" in folder else "~pinned")
+
+    with zmq.Context() as context, context.socket(zmq.REQ) as socket:
+        socket.linger, socket.rcvtimeo = 0, ANSWER_MS
+        socket.connect(raft_cluster.endpoint(raft_cluster.followers[0]))
+
+        def ask(op: str, **fields: Any) -> dict[str, Any]:
+            socket.send_json({"op": op, **fields})
+            reply = socket.recv_json()
+            assert reply["ok"], reply
+            return reply
+
+        mail = raft_cluster.client().queue("mail")
+        mail.put("from Python")
+        job = ask("incr", key="queue/mail/last~pinned")["value"]
+        values = {key("data", job): "from JSON", key("state/jobs", job): "000000"}
+        ask("txn", then=[{"op": "set", "key": name, "value": values[name]} for name in values])
+
+        numbers = {"session": ask("session_open", ttl_ms=60_000)["session"], "seq": 1}
+        claim = ask("claim_job", prefix="queue/mail/", token="me", max_attempts=5, **numbers)  # noqa: S106
+        job = claim["job"]
+        assert ask("get", key=key("data", job))["value"] == "from Python"
+        ask(
+            "txn",
+            fence={"key": key("state/claims", job), "create_rev": claim["create_rev"]},
+            then=[{"op": "delete", "key": key(folder, job)} for folder in ("data", "state/jobs")],
+        )
+
+        with mail.get() as taken:
+            assert taken.value == b"from JSON"
+        left = ask("range", prefix="queue/mail/", keys_only=True)["items"]
+        assert [item["key"] for item in left] == ["queue/mail/last~pinned"]
