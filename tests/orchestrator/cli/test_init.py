@@ -1,5 +1,6 @@
 """`init`, which writes a first cluster.yaml."""
 
+import hashlib
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,13 @@ from tests.support.paths import ROOT
 
 def test_init_template_equals_the_repository_cluster_yaml() -> None:
     assert example() == (ROOT / FILE_NAME).read_text(), "python -m bin.references.generate"
+
+
+@pytest.mark.completeness
+def test_the_shipped_file_stays_unchanged_so_that_edited_clones_can_pull():
+    checksum = hashlib.sha256((ROOT / FILE_NAME).read_bytes()).hexdigest()
+
+    assert checksum.startswith("44387bf1b5c7c77e"), "see docs/CONTRIBUTING.md#recipes"
 
 
 def test_the_file_fits_on_one_screen():
