@@ -2,10 +2,14 @@
 
 import time
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from typing import Final
 
 NOTIFY_SECONDS: Final = 2.0
 """How often the progress is reported. Most commands end before the first time."""
+
+IS_LOCK_WANTED: Final = ContextVar[Callable[[], bool]]("is_lock_wanted", default=lambda: False)
+"""Tells whether another command has waited for the lock that this command holds."""
 
 
 class ProgressNotes:
@@ -61,8 +65,11 @@ class Deadline:
             self._began, self._limit = time.monotonic(), self.seconds
 
     def extend(self, seconds_max: float) -> None:
-        """Like :meth:`on_progress`, but only up to ``seconds_max`` after the last progress."""
-        if not self._is_fixed:
+        """Like :meth:`on_progress`, but only up to ``seconds_max`` after the last progress.
+
+        This never delays a command that waits for the lock: it may be the one that ends the outage.
+        """
+        if not self._is_fixed and not IS_LOCK_WANTED.get()():
             waited = int(time.monotonic() - self._began)  # Messages show whole seconds.
             self._limit = max(self._limit, min(waited + self.seconds, seconds_max))
 

@@ -2,7 +2,8 @@
 
 Their usual time limits assume that an election takes about one election timeout. On slow disks or
 links, elections fail until the timeouts have backed off (:mod:`raftcache.raft.election_timeout`).
-So a usual limit starts again whenever a command sees an election that can succeed.
+So a usual limit starts again whenever a command sees an election that can succeed, unless the
+command holds the cluster's lock and another command waits for it.
 """
 
 import time

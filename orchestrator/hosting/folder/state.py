@@ -23,6 +23,7 @@ from raftcache.common.text.program import PROGRAM
 from ...admin.cluster import ClusterInfo, MembershipChange, NodeRecord
 from ...errors import BadConfiguration, NoCluster, TryAgain
 from ...files import DiskFull, format_json, replace_file
+from ...progress import IS_LOCK_WANTED
 from ..config.spec import GATEWAY, NODES_MAX, PORT_BAND, Spec
 from ..processes.runs import belongs_to, run_in, settle_move
 from .own_file import require_own_file
@@ -310,6 +311,9 @@ def locked(
     ``seconds`` limits the time to wait for the lock (default: 30). ``lock`` is the file of another
     lock, which protects only a part of the state folder.
 
+    The file names the holder. A waiting command appends newlines, from which the holder learns that
+    it must not extend its own waits.
+
     Raises:
         TryAgain: another command, which the message names, holds the lock.
     """
@@ -326,16 +330,23 @@ def locked(
                     file.seek(0)
                     holder = file.read(200).decode("utf-8", "replace").strip()
                     raise TryAgain(f"another command is running here ({holder})") from None
+                with suppress(OSError):  # the disk is full
+                    os.write(file.fileno(), b"\n")
                 time.sleep(0.02)
             except OSError as error:
                 raise BadConfiguration(
                     f"{lock} can't be locked: {error.strerror}",
                     hint="name a folder on another file system with --state DIR",
                 ) from error
-        with suppress(OSError):  # the disk is full; the text is only for messages
+        text = f"pid {os.getpid()}: {verb}".encode()
+        with suppress(OSError):  # the disk is full; the lock works without the text
             file.truncate(0)
-            os.write(file.fileno(), f"pid {os.getpid()}: {verb}".encode())
-        yield
+            os.write(file.fileno(), text)
+        token = IS_LOCK_WANTED.set(lambda: os.fstat(file.fileno()).st_size > len(text))
+        try:
+            yield
+        finally:
+            IS_LOCK_WANTED.reset(token)
 
 
 @contextmanager

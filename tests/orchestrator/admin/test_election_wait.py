@@ -1,6 +1,7 @@
 """Which waits an election extends, and by how much, in virtual time."""
 
 import time
+from contextlib import suppress
 from math import inf
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -18,7 +19,7 @@ from orchestrator.cli.commands.process import after_slow_election
 from orchestrator.errors import NoQuorum, TryAgain
 from orchestrator.hosting import selection
 from orchestrator.hosting.config.spec import Spec
-from orchestrator.hosting.folder.state import new_state
+from orchestrator.hosting.folder.state import locked, new_state
 from tests.support.fake_node import refusal
 from tests.support.views import (
     ELECTED,
@@ -132,6 +133,34 @@ def test_a_wait_grows_only_during_an_election_and_up_to_a_minute(slow, usual, el
     list(polling_views(slow.observe, usual))
 
     assert slow.now == waited
+
+
+@pytest.mark.parametrize(("patience", "waited"), [(None, 60), (-1, 60), (0.5, 12)])
+def test_a_wait_stops_growing_when_another_command_waits_for_its_lock(
+    slow, tmp_path, patience, waited
+):
+    """Otherwise `down` would fail, because it waits only half as long for the lock."""
+    paths = SimpleNamespace(lock=tmp_path / "lock")
+    slow.seconds = inf
+
+    with locked(paths, "kill"):
+        for _ in polling_views(slow.observe, 3):
+            if slow.now == 10 and patience is not None:
+                with suppress(TryAgain), locked(paths, "down", seconds=patience):
+                    pytest.fail("the lock is held")
+
+    assert slow.now == waited
+
+
+def test_a_command_that_has_waited_for_the_lock_shortens_no_later_wait(slow, tmp_path):
+    paths = SimpleNamespace(lock=tmp_path / "lock")
+    with locked(paths, "up"), pytest.raises(TryAgain, match=r": up\)$"):
+        locked(paths, "down", seconds=2).__enter__()
+
+    assert await_condition(slow, "leader", None).leader == "n2"
+    slow.seconds += 35
+    with locked(paths, "kill"):
+        assert await_condition(slow, "leader", None).leader == "n2"
 
 
 def test_wait_outlasts_an_election(slow):
