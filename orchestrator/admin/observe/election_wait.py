@@ -6,6 +6,7 @@ So a usual limit starts again whenever a command sees an election that can succe
 command holds the cluster's lock and another command waits for it.
 """
 
+import math
 import time
 from collections.abc import Callable, Iterator
 
@@ -42,13 +43,17 @@ def is_electing(view: ClusterView) -> bool:
 
 
 def _links_without_votes(view: ClusterView) -> set[tuple[str, str]]:
-    """Return the links on which injected faults drop all votes, or delay them for too long."""
-    return {
-        (name, rule["peer"])
+    """Return the links on which injected faults drop all votes, or let every vote come too late."""
+    delays_ms = {
+        (name, rule["peer"]): math.inf if rule.get("drop") == 1 else rule.get("delay_ms", 0)
         for name, status in view.reported.items()
-        for rule in status.faults
-        if rule.get("drop") == 1 or rule.get("delay_ms", 0) >= BACKOFF_MS_MAX
+        for rule in reversed(status.faults)  # The first matching rule applies.
         if not rule.get("types") or _VOTE_TYPES.intersection(rule["types"])
+    }
+    return {
+        link
+        for link, delay_ms in delays_ms.items()
+        if delay_ms + delays_ms.get((link[1], link[0]), 0) >= BACKOFF_MS_MAX
     }
 
 

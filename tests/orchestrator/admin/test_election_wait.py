@@ -117,6 +117,21 @@ def test_an_election_needs_links_that_deliver_votes(rule, expected):
     assert is_electing(with_n3(third)) == expected
 
 
+@pytest.mark.parametrize(
+    ("there_ms", "back_ms", "expected"),
+    [(2_499, 2_500, True), (2_500, 2_500, False), (4_000, 1_000, False)],
+)
+def test_an_election_needs_a_round_trip_below_the_longest_timeout(there_ms, back_ms, expected):
+    def delayed(name, peer, delay_ms):
+        kinds = [{"types": ["RequestVote"]}, {}]  # Only the first matching rule applies.
+        rule = {"peer": peer, "direction": "out", "delay_ms": delay_ms}
+        return answering(name, faults=[rule | kind for kind in kinds])
+
+    nodes = [KILLED, delayed("n2", "n3", there_ms), delayed("n3", "n2", back_ms)]
+
+    assert is_electing(replace(ELECTING, nodes=nodes)) == expected
+
+
 def test_a_leader_that_only_the_command_cannot_reach_is_no_election():
     nodes = node("n1", state="silent"), answering("n2", "n1"), answering("n3", "n1")
 
