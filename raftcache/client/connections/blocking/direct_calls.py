@@ -185,7 +185,7 @@ class Driver:
             return False
         if connection is not None:
             attempt.connection = None
-            self.transport.put_back(connection)
+            self.transport.put_back(connection, was_used=is_sent)
         if attempt.numbers is not None:
             attempt.numbers.settle()
             self._spare_numbers, attempt.numbers = attempt.numbers, None

@@ -29,6 +29,8 @@ CHECK_MS = 200
 """How often a waiting call checks whether it was cancelled. Smaller: more wakeups."""
 IDLE_MS = 10_000
 """A connection that was not used for this long can be closed. Smaller: more handshakes."""
+RESTART_MS = 500
+"""A node that has crashed needs at least about this long to start and to lead again."""
 _STATUS_DOUBLINGS_MAX = 2
 """The wait for a node's cluster id begins at the first timeout of routing, and is doubled whenever
 all nodes were silent. A late reply still counts."""
@@ -140,9 +142,10 @@ class BlockingTransport:
         """Return the idle connection to a node, if there is one. Nobody else uses it then."""
         return self._connections.pop(endpoint, None)
 
-    def put_back(self, connection: Connection) -> None:
+    def put_back(self, connection: Connection, *, was_used: bool = True) -> None:
         """Keep an idle connection for later calls, but at most one per node."""
-        connection.used_ms = now_ms()
+        if was_used:
+            connection.used_ms = now_ms()
         if self._connections.setdefault(connection.endpoint, connection) is not connection:
             connection.close()
 
@@ -363,7 +366,10 @@ class BlockingTransport:
         return call.settle(now_ms(), outcome, connection.endpoint)
 
     def _close_if_ended(self, endpoint: str) -> bool:
-        """Close the idle connection to a node if it has ended, and return whether it has."""
+        """Close the idle connection to a node if it has ended.
+
+        Return whether it has ended so recently that the node can't have restarted yet.
+        """
         connection = self.take(endpoint)
         if connection is None:
             return False
@@ -373,7 +379,7 @@ class BlockingTransport:
         if self.routing.key is not None:
             connection.failure()  # After a failed handshake, the next one uses another key.
         connection.close()
-        return True
+        return now_ms() - connection.used_ms < RESTART_MS
 
     def _connection(self, endpoint: str) -> Connection:
         """Take the connection to a node, or open one."""

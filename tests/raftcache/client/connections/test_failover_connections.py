@@ -1,8 +1,11 @@
 """In a failover, a call opens spare connections only where they save time."""
 
+import math
+
 import pytest
 
 from raftcache.client.connections.blocking import transport
+from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.response_times import RoutingLimits
 from raftcache.client.requests.routing import (
     NEARBY_MS,
@@ -73,8 +76,8 @@ def test_only_the_leader_is_skipped():
     assert list(filter(new_call().may_skip, LOCAL)) == [A]
 
 
-def lose_connection(client, leader):
-    """End the idle connection of a nearby client to its leader."""
+def lose_connection(client, leader, idle_ms=-math.inf):
+    """End the connection of a nearby client to its leader, which was last used ``idle_ms`` ago."""
     patient_ms = BOUND_S * 1_000
     routing = client._routing
     routing.options = routing.response_times.options = RoutingLimits(
@@ -85,6 +88,7 @@ def lose_connection(client, leader):
     leader.in_thread(leader.disconnect)
     idle = client._drivers._main.transport._connections[leader.endpoint]
     client.until(lambda: idle.has_ended() and not idle.has_work(sending=True))
+    idle.used_ms = now_ms() - idle_ms
 
 
 def test_a_call_that_has_lost_its_leader_opens_one_connection(monkeypatch):
@@ -104,6 +108,17 @@ def test_a_call_that_has_lost_its_leader_opens_one_connection(monkeypatch):
 
         assert client.get("k") == b"v"
         assert opened == [second.endpoint]
+
+
+def test_a_leader_that_has_had_time_to_restart_is_asked_first():
+    with (
+        FakeNode(always(found(b"v"))) as leader,
+        FakeNode(always(found(b"other"))) as second,
+        connected("sync", leader, second) as client,
+    ):
+        lose_connection(client, leader, idle_ms=1_000)
+
+        assert client.get("k") == b"v"
 
 
 def test_a_skipped_leader_is_asked_if_the_others_are_down():
