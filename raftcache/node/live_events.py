@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 from raftcache.common.text.names import in_order, name_of
 from raftcache.raft.election_timeout import backed_off, backoff_factor
 from raftcache.raft.state import RaftState
+from raftcache.raft.types import ServerId
 
 from .admin import rules_in_force
 from .context import NodeContext
@@ -54,6 +55,11 @@ class LiveEvents:
         self._status = status
         self._readiness = readiness
         self._state_ms = self._status_ms = 0
+        self._unheard: set[ServerId] = set()
+        """The followers that this leader had not heard lately when it published its status.
+
+        Subscribers take them for cut off, so the status is due as soon as one of them responds.
+        """
 
     def on_tick(self) -> None:
         """Publish what is due. Begin or end the sampling of messages."""
@@ -71,9 +77,16 @@ class LiveEvents:
             self._state_ms = now_ms
             caught_up = self._readiness.has_caught_up
             self._publish("state", {**_state_fields(self._node), "caught_up": caught_up})
-        if now_ms >= self._status_ms + STATUS_MS:
-            self._status_ms = now_ms
+        has_heard_again = self._unheard and self._unheard - _unheard(self._node.raft.state)
+        if now_ms >= self._status_ms + STATUS_MS or has_heard_again:
+            self._status_ms, self._unheard = now_ms, _unheard(self._node.raft.state)
             self._publish("status", {"term": self._node.raft.current_term, **self._status()})
+
+
+def _unheard(state: RaftState) -> set[ServerId]:
+    """Return the followers that have not responded within an election timeout."""
+    limit = state.options.election_ticks_max
+    return {peer for peer, known in state.progress.items() if known.ticks_since_contact >= limit}
 
 
 def _state_fields(node: NodeContext) -> dict[str, Any]:

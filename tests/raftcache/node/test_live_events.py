@@ -3,8 +3,10 @@
 from typing import Any
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.node.live_events import LiveEvents, LiveTopic
+from raftcache.monitoring.health.writes import UNHEARD_MS
+from raftcache.node.live_events import STATUS_MS, LiveEvents, LiveTopic
 from raftcache.node.scheduler import Task
+from raftcache.status import Status
 from tests.support.simulated_nodes import elected, fill, pause_disk, resume_disk
 
 
@@ -82,6 +84,24 @@ def test_the_state_has_the_election_timeout_that_is_in_force() -> None:
     assert 2_500 <= during[-1]["election_timeout_ms"] <= 5_000
     assert audience.of("state")[-1]["backoff"] == 1
     assert audience.of("state")[-1]["election_timeout_ms"] <= 300
+
+
+def test_a_leader_reports_at_once_that_it_hears_a_follower_again() -> None:
+    """Otherwise, the next stop of a rolling restart would seem to leave it without a majority."""
+    cluster, leader, (absent, _) = elected()
+    audience = Audience(cluster)
+
+    def contacts_ms() -> list[float]:
+        statuses = [Status.of(one) for one in audience.of("status") if one["node"] == leader]
+        return [peer.contact_ms for one in statuses for peer in one.peers if peer.id == absent]
+
+    cluster.pause(absent)
+    cluster.run_until(lambda: max(contacts_ms(), default=0) >= UNHEARD_MS)
+    before = len(contacts_ms())
+    cluster.resume(absent)
+    cluster.run_ms(STATUS_MS // 2)
+
+    assert [contact_ms < UNHEARD_MS for contact_ms in contacts_ms()[before:]] == [True]
 
 
 def test_without_an_audience_nothing_is_sampled() -> None:
