@@ -131,6 +131,15 @@ def test_a_follower_on_another_host_stores_while_its_leader_hears_it(
     assert judged(3, n1=leader, n2=FAULTS["stalled"], n3=third, is_local=False).writes == writes
 
 
+def test_lost_files_are_named_although_the_leader_does_not_answer():
+    lost = {"alarms": [alarms.log_deleted(["wal"], "")]}
+
+    health = judged(3, n1="silent", n2=lost, n3=lost)
+
+    assert health.verdict == "unknown"
+    assert health.problems == ("writes are refused: files of n2, n3 are missing",)
+
+
 def test_a_joint_configuration_needs_both_majorities():
     joint = {"voters": names(5), "voters_outgoing": names(3)}
 
