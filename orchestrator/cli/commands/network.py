@@ -228,9 +228,8 @@ def run_disk(call: CommandCall) -> None:
             console.say(line)
         _report_unreached(console, changed.unreached)
         if rule.full:
-            console.say(
-                "  writes may go on: a node can still use the space that its log has reserved"
-            )
+            console.say("  a full leader refuses new data")
+            console.say("  a full follower can still use the space that its log has reserved")
         for warning in disk_control.warn_of_delays([rule], load_existing(call.paths).durability):
             console.note(f"warning: {warning}")
     document_failover(

@@ -49,7 +49,9 @@ def test_faults_overlap_and_outlast_a_replacement(shell, cluster):
 
 def test_up_names_the_faults_that_it_leaves_in_force(shell, cluster):
     assert shell.document("up")["faults"] is None
-    assert "space that its log has reserved" in shell("disk", "n3", "--full")[1]
+    said = shell("disk", "n3", "--full")[1]
+    assert "a full leader refuses new data" in said
+    assert "space that its log has reserved" in said
     cluster.link("n1", "n2", delay_ms=1)
     cluster.link("n2", "clients", delay_ms=2)
     lines = cluster.faults()
