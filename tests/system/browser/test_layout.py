@@ -176,6 +176,22 @@ def test_the_first_screen_of_a_play_says_what_becomes_of_writes(
     assert viewer.tab.evaluate(COLLISIONS) == []
 
 
+def test_a_stalled_majority_is_not_called_a_backlog(viewer: LivePage, tmp_path: Path) -> None:
+    """With long election timeouts, a disk stalls before its node raises an alarm."""
+    path = write_recording(tmp_path / "stalled.jsonl", names_of(3))
+    events = [json.loads(line) for line in path.read_text().splitlines()]
+    for event in events:
+        if event.get("verdict") == "ok":
+            event.update(writes="wait", problems=["writes wait: too few nodes can store writes"])
+    path.write_text("".join(f"{json.dumps(event)}\n" for event in events))
+    viewer.tab.set_input_files("#open", path)
+    viewer.see("#name", path.stem)
+
+    seek(viewer, "healthy")
+
+    assert viewer.text("#verdict-word") == "Degraded"
+
+
 def test_a_short_phone_shows_the_logs_if_the_caption_mentions_them(
     viewer: LivePage, tmp_path: Path
 ) -> None:

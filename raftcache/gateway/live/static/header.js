@@ -75,7 +75,7 @@ function drawVerdict({ verdict, leader, may_fail, problems = [], evictions = "",
     "data-icon": sign.icon, "data-verdict": verdict, "data-leader": leader?.id ?? "", "data-may-fail": may_fail ?? "",
   });
   const word = verdict === "ok" ? "OK" : verdict[0].toUpperCase() + verdict.slice(1);
-  write(byId("verdict-word"), needsAttention ? "Backlog" : word);
+  write(byId("verdict-word"), needsAttention ? (problems.length ? "Degraded" : "Backlog") : word);
   write(byId("problems"), headlines.length ? `${headlines.join("; ")}.` : "");
   write(byId("summary"), sentence);
 }
