@@ -14,8 +14,11 @@ from .model import Health
 
 _EXECUTED: Final = frozenset({"ok", "conflict"})
 """The results of requests that this node has executed. It has refused or forwarded the others."""
-_REFUSED: Final = frozenset({"no_space", "over_quota", "overloaded"})
-"""The results of valid requests for which the cluster has no room."""
+_REFUSED: Final = frozenset({"no_space", "over_quota"})
+"""The results of valid requests for which the cluster has no room.
+
+``overloaded`` only makes a write wait, because clients repeat it.
+"""
 _COMPOUND: Final = frozenset({"batch", "txn"})
 _ON_KEYS: Final = {
     name: row.writes

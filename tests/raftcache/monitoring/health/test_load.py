@@ -39,8 +39,8 @@ def test_only_executed_operations_on_keys_count():
 
 
 def test_writes_without_room_count_as_refused():
-    refused = [("set", "no_space", 6), ("txn", "over_quota", 2), ("incr", "overloaded", 2)]
-    others = [("set", "forwarded", 9), ("set", "timeout", 9), ("get", "overloaded", 9)]
+    refused = [("set", "no_space", 6), ("txn", "over_quota", 2), ("incr", "no_space", 2)]
+    others = [("set", "forwarded", 9), ("set", "timeout", 9), ("set", "overloaded", 9)]
 
     load = measured({"n1": status(1)}, {"n1": status(3, *refused, *others)})
 
