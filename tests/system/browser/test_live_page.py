@@ -71,6 +71,23 @@ def test_the_report_of_an_action_ends_with_the_next_change(page: LivePage, shell
     page.repair()
 
 
+def test_a_phone_shows_the_whole_banner_of_a_lost_quorum(page: LivePage, shell: Shell) -> None:
+    window = page.tab.viewport_size
+    page.tab.set_viewport_size({"width": 375, "height": 667})
+    try:
+        shell("kill", "followers")
+        page.see("#summary", "1 of 3 nodes answer, 2 must agree")
+        page.see("#next-command", "start")
+
+        text = page.tab.locator("#verdict p")
+        assert text.evaluate("(text) => text.scrollHeight - text.clientHeight") <= 1
+        box, command = text.bounding_box(), page.tab.locator("#next-command").bounding_box()
+        assert box["y"] + box["height"] <= command["y"]
+    finally:
+        page.tab.set_viewport_size(window)
+        page.repair()
+
+
 def test_a_partition_is_drawn_until_it_is_healed(page: LivePage) -> None:
     others = followers(page)
     [apart] = {"n1", "n2", "n3"} - set(others)
