@@ -9,10 +9,12 @@ import sys
 
 import pytest
 
-from orchestrator.hosting.processes.process import processes_of_run
+from orchestrator.hosting.processes.process import processes_of_run, wait_paused
+from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache.client.discovery import NoLocalCluster, local_endpoints
+from raftcache.common.system.process_state import identify
 from tests.support.folders_in_use import copy_in_use, delete_in_use
-from tests.support.shell import SMALL_LOG, Shell, cluster_in, run_here
+from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in, run_here
 
 pytestmark = pytest.mark.processes
 
@@ -162,6 +164,19 @@ def test_up_waits_for_a_supervisord_that_was_paused(shared):
     assert shared("up")[0] == 0
 
     assert shared.pids() == before
+
+
+def test_a_dry_run_does_not_wait_for_a_paused_supervisord(shared, monkeypatch):
+    pid = shared.pids()["supervisord"]
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        wait_paused([identify(pid)], BOUND_S)
+        monkeypatch.setattr(Supervisor, "_call", lambda *_: pytest.fail("it can't answer"))
+        plan = shared.document("up", "--dry-run")
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+    assert plan["steps"][0]["action"] == "reach_supervisor"
 
 
 def test_a_cluster_is_left_alone_from_a_container_with_process_ids_of_its_own(shared):
