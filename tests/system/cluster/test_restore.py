@@ -135,6 +135,15 @@ def test_cluster_in_memory_is_saved_and_restored_to_disk(shell):
     assert shell("get", "greeting")[1] == "hello\n"
 
 
+@pytest.mark.parametrize("shell", ["gateway: {redis: auto}"], indirect=True, ids=["gateway"])
+@pytest.mark.usefixtures("checked_dry_runs")
+def test_the_first_start_after_a_restore_reports_no_edit(shell):
+    shell.document("snapshot", "save", "saved")
+    shell.document("snapshot", "restore", "saved", "--wipe")
+
+    assert shell.document("up")["applied"] == []
+
+
 def test_keys_age_until_the_first_start_and_only_that_up_reports_it(shell, monkeypatch):
     def two_hours_ago(boot_id, boot_ms, wall_ms, stopped_ms):
         return ClockRecord(boot_id, boot_ms - 7_201_000, wall_ms - 7_201_000, stopped_ms)
