@@ -43,9 +43,9 @@ class BackgroundTransport(BlockingTransport):
         """Whether the transport's thread and connections belong to a parent process."""
         return self._context.is_inherited
 
-    def put_back(self, connection: Connection) -> None:
+    def put_back(self, connection: Connection, *, was_used: bool = True) -> None:
         """Keep an idle connection, and close the connections that are left from a failover."""
-        super().put_back(connection)
+        super().put_back(connection, was_used=was_used)
         self.close_unused()
 
     def close(self, *, wait: bool = True) -> None:
