@@ -33,6 +33,8 @@ from raftcache.client import Client, RequestError
 
 PAUSE_SECONDS: Final = 0.002
 """The pause between a client's writes, because the nodes and this process share few processors."""
+WARM_UP_WRITES: Final = 10
+"""For each caller. Otherwise the first fault would also measure the start of the callers."""
 SETTLE_SECONDS: Final = 0.3
 LOST_SECONDS: Final = 0.7
 """How long a leader stays paused or isolated: more than twice the longest election timeout."""
@@ -62,6 +64,9 @@ def write(endpoints: Sequence[str], callers: int, parent: Connection) -> None:
     threads = [threading.Thread(target=run, args=(number,)) for number in range(callers)]
     for thread in threads:
         thread.start()
+    while len(acknowledged) < WARM_UP_WRITES * callers and not errors:
+        time.sleep(PAUSE_SECONDS)
+    parent.send("started")
     parent.recv()
     stopping.set()
     for thread in threads:
@@ -123,6 +128,8 @@ def main(given: argparse.Namespace) -> None:
         pipe, other = spawn.Pipe()
         arguments = (list(temporary.endpoints.values()), given.callers, other)
         spawn.Process(target=write, args=arguments, daemon=True).start()
+        other.close()
+        pipe.recv()
         if given.fault == "restart":
             restarts = [restart(temporary.cluster) for _ in times]
         else:

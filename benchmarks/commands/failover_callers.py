@@ -2,9 +2,9 @@
 
     benchmarks/run failover_callers [--only one,async,redis,threads] [--times 30] [--rounds 3]
 
-Each caller writes a key 20 times per second, so the processors have time to spare. The leader is
-killed, and stays down until all callers have continued. The result of a kill is the longest time
-that any call has waited after it. `benchmarks/run failover` measures under full load instead.
+The callers together write up to 640 times per second, so the processors have time to spare. The
+leader is killed, and stays down for a second. The result of a kill is the longest time that any
+call has waited after it. `benchmarks/run failover` measures under full load instead.
 
 one      one thread with a Client
 async    32 tasks of one AsyncClient
@@ -34,7 +34,8 @@ from orchestrator.hosting.cluster import Cluster
 from raftcache.client import AsyncClient, Client
 
 CALLERS: Final = {"one": 1, "async": 32, "redis": 32, "threads": 32}
-INTERVAL_SECONDS: Final = 0.05
+WRITES_PER_SECOND: Final = 640
+"""For all callers together, if calls took no time. So even a lone caller meets each failover."""
 WINDOW_SECONDS: Final = 1.0
 """How long the cluster rests before a kill, and how long its leader then stays down."""
 TIMEOUT_SECONDS: Final = 30.0
@@ -44,12 +45,12 @@ Calls: TypeAlias = list[tuple[float, float]]
 
 
 def in_threads(write: Callable[[str, str], object], count: int, stop: threading.Event) -> Calls:
-    """Let threads write until ``stop`` is set. Their calls are spread over the interval."""
+    """Let threads write until ``stop`` is set. They take turns."""
     calls: Calls = []
 
     def caller(number: int) -> None:
-        time.sleep(INTERVAL_SECONDS * number / count)
-        while not stop.wait(INTERVAL_SECONDS):
+        time.sleep(number / WRITES_PER_SECOND)
+        while not stop.wait(count / WRITES_PER_SECOND):
             began = time.monotonic()
             write(f"caller:{number}", "value")
             calls.append((began, time.monotonic()))
@@ -64,12 +65,12 @@ async def in_tasks(endpoints: Sequence[str], count: int, stop: threading.Event) 
     calls: Calls = []
 
     async def caller(number: int) -> None:
-        await asyncio.sleep(INTERVAL_SECONDS * number / count)
+        await asyncio.sleep(number / WRITES_PER_SECOND)
         while not stop.is_set():
             began = time.monotonic()
             await client.set(f"caller:{number}", "value")
             calls.append((began, time.monotonic()))
-            await asyncio.sleep(INTERVAL_SECONDS)
+            await asyncio.sleep(count / WRITES_PER_SECOND)
 
     async with AsyncClient(endpoints, timeout=TIMEOUT_SECONDS) as client:
         await asyncio.gather(*map(caller, range(count)))
