@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
@@ -10,6 +11,19 @@ NOTIFY_SECONDS: Final = 2.0
 
 IS_LOCK_WANTED: Final = ContextVar[Callable[[], bool]]("is_lock_wanted", default=lambda: False)
 """Tells whether another command has waited for the lock that this command holds."""
+
+REPORT_WAIT: Final = ContextVar[Callable[[str], None]]("report_wait", default=lambda _: None)
+"""Tells the user about an unusually long wait, which can occur in any step of a command."""
+
+
+@contextmanager
+def reporting_waits(notify: Callable[[str], None]) -> Iterator[None]:
+    """Pass the messages of :data:`REPORT_WAIT` to ``notify`` while the block runs."""
+    token = REPORT_WAIT.set(notify)
+    try:
+        yield
+    finally:
+        REPORT_WAIT.reset(token)
 
 
 class ProgressNotes:

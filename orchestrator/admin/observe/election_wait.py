@@ -14,7 +14,7 @@ from raftcache.monitoring.health.disks import STALLING_DELAY_MS
 from raftcache.monitoring.health.writes import stores_votes
 from raftcache.raft.election_timeout import BACKOFF_MS_MAX
 
-from ...progress import Deadline
+from ...progress import REPORT_WAIT, Deadline
 from .view import ClusterView
 
 ELECTION_SECONDS_MAX = 60.0
@@ -22,6 +22,7 @@ ELECTION_SECONDS_MAX = 60.0
 
 If every message takes a second, an election takes about 20 s, and 35 s if votes split.
 """
+SLOW_ELECTION = f"waiting: the election takes longer than usual (up to {ELECTION_SECONDS_MAX:g} s)"
 _POLL_SECONDS = 0.01
 _VOTE_TYPES = frozenset({"PreVote", "PreVoteResponse", "RequestVote", "RequestVoteResponse"})
 
@@ -63,12 +64,20 @@ def allow_for_election(deadline: Deadline, view: ClusterView) -> None:
         deadline.extend(ELECTION_SECONDS_MAX)
 
 
-def polling_views(observe: Callable[[], ClusterView], seconds: float) -> Iterator[ClusterView]:
-    """Yield a view at once, and further views for ``seconds``, or longer during an election."""
-    deadline = Deadline(None, seconds)
+def polling_views(
+    observe: Callable[[], ClusterView], seconds: float, *, is_reported: bool = False
+) -> Iterator[ClusterView]:
+    """Yield a view at once, and further views for ``seconds``, or longer during an election.
+
+    A longer wait is reported once, unless the caller has reported the election already.
+    """
+    deadline, usual = Deadline(None, seconds), Deadline(seconds, seconds)
     while True:
         yield (view := observe())
         allow_for_election(deadline, view)
         if deadline.left <= 0:
             return
+        if usual.left <= 0 and not is_reported and is_electing(view):
+            REPORT_WAIT.get()(SLOW_ELECTION)
+            is_reported = True
         time.sleep(_POLL_SECONDS)

@@ -20,6 +20,7 @@ from orchestrator.errors import NoQuorum, TryAgain
 from orchestrator.hosting import selection
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import locked, new_state
+from orchestrator.progress import reporting_waits
 from tests.support.fake_node import refusal
 from tests.support.views import (
     ELECTED,
@@ -38,6 +39,7 @@ def with_n3(third):
 
 
 NO_MAJORITY = with_n3(node("n3", state="paused"))
+WAITING = "waiting: the election takes longer than usual (up to 60 s)"
 
 
 class SlowCluster:
@@ -77,7 +79,8 @@ def slow(monkeypatch):
     cluster = SlowCluster()
     monkeypatch.setattr(time, "monotonic", lambda: cluster.now)
     monkeypatch.setattr(time, "sleep", cluster.sleep)
-    return cluster
+    with reporting_waits(cluster.notes.append):
+        yield cluster
 
 
 @pytest.mark.parametrize(
@@ -195,11 +198,16 @@ def test_a_snapshot_waits_for_an_election_within_its_timeout(slow, timeout, lead
     assert await_expected_leader(slow, ELECTING, timeout).leader == leader
 
 
-def test_a_selector_waits_for_an_election(slow, monkeypatch):
+@pytest.mark.parametrize(("election", "notes"), [(0, []), (3, []), (4, [WAITING]), (35, [WAITING])])
+def test_a_selector_waits_for_an_election_and_says_so_if_it_is_slow(
+    slow, monkeypatch, election, notes
+):
+    slow.seconds = election
     monkeypatch.setattr(selection, "observe", slow.observe)
     monkeypatch.setattr(selection, "prober_of", slow.prober)
 
     assert selection.observe_for_selectors(None, slow.load(), ["leader"]).leader == "n2"
+    assert slow.notes == notes
 
 
 @pytest.mark.parametrize(
@@ -224,7 +232,7 @@ def test_a_fault_command_waits_for_an_election_only_by_default(slow, waited, dur
 )
 def test_a_transfer_waits_for_its_election_and_names_another_winner(slow, target, warnings):
     assert slow.transfer(target).leader == "n2"
-    assert slow.notes == ["waiting: the election takes longer than usual (up to 60 s)", *warnings]
+    assert slow.notes == [WAITING, *warnings]
 
 
 def test_a_failed_transfer_does_not_claim_that_the_old_leader_still_leads(slow):
