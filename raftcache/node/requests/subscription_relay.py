@@ -45,8 +45,12 @@ class _Gateway:
     is_awaited: bool = True
     """Whether senders wait for this gateway. After a timeout, it is False until the next poll."""
     poll: _Waiting | None = None
-    send: _Waiting | None = None
-    sent_number: int = 0
+    sends: deque[tuple[int, _Waiting]] = field(default_factory=deque)
+    """The numbers and requests of its unconfirmed updates, which are answered in this order.
+
+    A gateway sends one update at a time, but a copy of a retried request may arrive at any time.
+    The inboxes of the other gateways hold the same updates, and so limit this queue.
+    """
     unserved: list[str] = field(default_factory=list)
 
     def acknowledge(self, number: int) -> None:
@@ -93,8 +97,9 @@ class SubscriptionRelay:
     def next_deadline_ms(self) -> int:
         """When the first poll or update has waited long enough, or ``NEVER``."""
         gateways = self._gateways.values()
-        requests = [waiting for gateway in gateways for waiting in (gateway.poll, gateway.send)]
-        return min([waiting.until_ms for waiting in requests if waiting], default=NEVER)
+        requests = [gateway.poll for gateway in gateways if gateway.poll]
+        requests += [gateway.sends[0][1] for gateway in gateways if gateway.sends]
+        return min([waiting.until_ms for waiting in requests], default=NEVER)
 
     def answer_due(self) -> None:
         """Forget the silent gateways, and answer the requests that need not wait any longer."""
@@ -109,8 +114,7 @@ class SubscriptionRelay:
                 or gateway.poll.pending.request.arguments["epoch"] != self._epoch
             ):
                 self._answer_poll(gateway)
-            if gateway.send:
-                self._confirm_if_fetched(gateway, is_late=now_ms >= gateway.send.until_ms)
+            self._confirm_fetched(gateway)
 
     def count_gateways(self, elected_ms: int) -> int | None:
         """Return the number of gateways, or None unless this node has led long enough to know."""
@@ -128,7 +132,7 @@ class SubscriptionRelay:
         """Forget all gateways, because this node no longer leads."""
         for gateway in self._gateways.values():
             self._answer_poll(gateway)
-            self._answer_send(gateway, None)
+            self._give_up_sends(gateway)
         self._gateways.clear()
 
     def _add_poll(self, name: str, waiting: _Waiting) -> None:
@@ -158,26 +162,28 @@ class SubscriptionRelay:
 
     def _add_update(self, name: str, waiting: _Waiting) -> None:
         sender = self._gateways[name]
-        self._answer_send(sender, self._epoch)
         self._last_number += 1
-        sender.send, sender.sent_number = waiting, self._last_number
+        sender.sends.append((self._last_number, waiting))
         update = _Update(self._last_number, name, waiting.pending.request.arguments["update"])
         for gateway in self._gateways.values():
             if gateway is not sender:
                 gateway.inbox.append(update)
                 gateway.inbox_bytes += _UPDATE_OVERHEAD_BYTES + len(update.data)
 
-    def _confirm_if_fetched(self, sender: _Gateway, *, is_late: bool) -> None:
-        behind = [other for other in self._gateways.values() if other.lacks(sender.sent_number)]
-        awaited = [other for other in behind if other.is_awaited and other is not sender]
-        if is_late or not awaited:
+    def _confirm_fetched(self, sender: _Gateway) -> None:
+        while sender.sends:
+            number, waiting = sender.sends[0]
+            behind = [other for other in self._gateways.values() if other.lacks(number)]
+            awaited = [other for other in behind if other.is_awaited and other is not sender]
+            if awaited and self._node.now_ms < waiting.until_ms:
+                return
             self._answer_send(sender, self._epoch)
             for gateway in awaited:
                 gateway.is_awaited = False
 
     def _forget(self, name: str) -> None:
         self._answer_poll(self._gateways[name])
-        self._answer_send(self._gateways.pop(name), None)
+        self._give_up_sends(self._gateways.pop(name))
 
     def _answer_poll(self, gateway: _Gateway) -> None:
         waiting, gateway.poll = gateway.poll, None
@@ -190,8 +196,11 @@ class SubscriptionRelay:
             }
             self._node.replies.result(waiting.pending, fields)
 
+    def _give_up_sends(self, gateway: _Gateway) -> None:
+        while gateway.sends:
+            self._answer_send(gateway, None)
+
     def _answer_send(self, gateway: _Gateway, epoch: str | None) -> None:
-        """Tell a sender in which epoch its update was relayed. None means that it may be lost."""
-        waiting, gateway.send = gateway.send, None
-        if waiting is not None:
-            self._node.replies.result(waiting.pending, {"epoch": epoch})
+        """Tell a sender in which epoch its oldest update was relayed. None: it may be lost."""
+        _, waiting = gateway.sends.popleft()
+        self._node.replies.result(waiting.pending, {"epoch": epoch})

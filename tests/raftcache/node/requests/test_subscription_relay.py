@@ -31,14 +31,34 @@ def test_an_update_is_confirmed_when_the_other_gateways_have_acknowledged_it():
     assert sent.reply["epoch"] == epoch
 
 
+@pytest.mark.parametrize("copy", [b"old", b"new"], ids=["earlier update", "retry"])
+def test_a_late_copy_of_an_update_confirms_nothing(copy):
+    """A node that was paused forwards the requests that their senders have retried elsewhere."""
+    cluster, leader, followers, epoch = with_two_gateways()
+    sent = cluster.request(leader, OP, gateway="a", update=b"new", wait_ms=1_000)
+    cluster.scheduler.run_us(10_000)
+    late = cluster.request(followers[0], OP, gateway="a", update=copy, wait_ms=1_000)
+    cluster.scheduler.run_us(10_000)
+    assert not sent.done
+
+    cluster.ask(leader, OP, gateway="b", epoch=epoch, after=1)
+    cluster.scheduler.run_us(10_000)
+    assert sent.reply["epoch"] == epoch
+    assert not late.done
+
+    cluster.ask(leader, OP, gateway="b", epoch=epoch, after=2)
+    cluster.scheduler.run_us(10_000)
+    assert late.reply["epoch"] == epoch
+
+
 def test_an_update_is_not_confirmed_by_a_leader_that_steps_down():
     cluster, leader, followers, _ = with_two_gateways()
-    sent = cluster.request(leader, OP, gateway="a", update=b"1", wait_ms=1_000)
+    sent = [cluster.request(leader, OP, gateway="a", update=b"1", wait_ms=1_000) for _ in range(2)]
 
     assert cluster.ask(leader, "leader_transfer", admin=True, to=followers[0])["ok"]
 
-    cluster.run_until(lambda: sent.done)
-    assert sent.reply["epoch"] is None
+    cluster.run_until(lambda: all(copy.done for copy in sent))
+    assert [copy.reply["epoch"] for copy in sent] == [None, None]
     assert cluster.ask(followers[0], OP, gateway="a", update=b"2")["epoch"] is None
 
 
