@@ -178,8 +178,9 @@ class SubscriptionRelay:
             if awaited and self._node.now_ms < waiting.until_ms:
                 return
             self._answer_send(sender, self._epoch)
-            for gateway in awaited:
-                gateway.is_awaited = False
+            if not sender.sends:  # Otherwise this was an old copy, which may have had little time.
+                for gateway in awaited:
+                    gateway.is_awaited = False
 
     def _forget(self, name: str) -> None:
         self._answer_poll(self._gateways[name])

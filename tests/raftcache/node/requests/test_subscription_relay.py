@@ -51,6 +51,20 @@ def test_a_late_copy_of_an_update_confirms_nothing(copy):
     assert late.reply["epoch"] == epoch
 
 
+def test_a_copy_that_times_out_does_not_shorten_the_wait_of_a_later_update():
+    cluster, leader, _, epoch = with_two_gateways()
+    late = cluster.request(leader, OP, gateway="a", update=b"old", wait_ms=1_000, timeout_ms=50)
+    cluster.scheduler.run_us(10_000)
+    sent = cluster.request(leader, OP, gateway="a", update=b"new", wait_ms=1_000)
+
+    cluster.run_until(lambda: late.done)
+    cluster.scheduler.run_us(10_000)
+    assert not sent.done
+
+    cluster.run_until(lambda: sent.done)
+    assert sent.reply["epoch"] == epoch
+
+
 def test_an_update_is_not_confirmed_by_a_leader_that_steps_down():
     cluster, leader, followers, _ = with_two_gateways()
     sent = [cluster.request(leader, OP, gateway="a", update=b"1", wait_ms=1_000) for _ in range(2)]
