@@ -100,6 +100,9 @@ def operator(shared, monkeypatch):
     if shared("status")[0]:
         shared.document("up", "--wipe")
     operator = Operator(shared)
+    # A recovery would also read the folders that earlier tests have set aside.
+    for kept in operator.paths.nodes.glob("*.*-*"):
+        shutil.rmtree(kept)
     operator.write()
     settle(operator.cluster)
     return operator

@@ -1,12 +1,12 @@
 """`up --foreground` knows what became of its cluster, also if files are lost or moved."""
 
 import os
-import shutil
 import signal
 
 import pytest
 
 from orchestrator.hosting.processes.process import processes_of_run
+from tests.support.folders_in_use import delete_in_use
 from tests.support.shell import SMALL_LOG, Shell
 from tests.support.waiting import BOUND_S
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.processes
 HARMS = {
     "missing": lambda state: (state / "cluster.json").unlink(),
     "damaged": lambda state: (state / "cluster.json").write_text("{"),
-    "deleted": shutil.rmtree,
+    "deleted": delete_in_use,
 }
 
 
