@@ -256,11 +256,16 @@ def test_sent_request_is_not_reported_as_unsent_if_the_worker_is_too_busy(store,
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # of other garbage
 @READ_AND_WRITE
 def test_exception_at_any_line_leaves_no_number_and_no_socket_behind(store, waiter, call):
-    """Also if the program keeps the exceptions, and with them the variables of the call."""
-    kept = []
+    """Also if the program keeps the exceptions, and with them the variables of the call.
+
+    An exception at one of the few lines that pass a connection on keeps that connection open. This
+    counts lines, not sockets: calls differ in length, so a line may be interrupted several times.
+    """
+    kept, lines_that_keep_sockets = [], set()
     with serving(store) as nodes, warm(*nodes) as client:
         session = client.session()
         for interruption in interruptions():
+            sockets_before = open_sockets(client)
             with interruption:
                 try:
                     call(client)
@@ -268,8 +273,10 @@ def test_exception_at_any_line_leaves_no_number_and_no_socket_behind(store, wait
                     kept.append(error)
             assert client.get("k") == b"v"
             assert session.numbers.free == WINDOW
+            if open_sockets(client) > sockets_before:
+                lines_that_keep_sockets.add(interruption.place)
         assert len(kept) > 50
-        assert open_sockets(client) <= 20, "only sockets that were being passed on"
+        assert len(lines_that_keep_sockets) <= 9, lines_that_keep_sockets
         kept.clear()
         gc.collect()
         assert open_sockets(client) == 2
