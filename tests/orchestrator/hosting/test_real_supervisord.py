@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestrator.hosting.config.spec import GATEWAY
 from orchestrator.hosting.folder.paths import Paths
 from orchestrator.hosting.processes.process import wait_gone
 from orchestrator.hosting.supervision import supervisor
@@ -35,6 +36,14 @@ else:
 time.sleep(600)
 """
 """n1 has a child of its own; n2 prints ten times what its logs may hold."""
+HOLD_CHILDREN = """
+import os, time
+def hold():
+    while not os.path.exists("continue"):
+        time.sleep(0.005)
+os.register_at_fork(after_in_child=hold)
+"""
+"""A ``sitecustomize`` module. As on a busy host, a new child runs no code of supervisord yet."""
 
 
 @pytest.fixture
@@ -143,3 +152,29 @@ def test_a_node_can_be_started_as_soon_as_it_was_killed(paths: Paths) -> None:
         child = daemon.children()["n1"]
         assert child.has_process
         assert child.pid != killed
+
+
+@pytest.mark.parametrize(("name", "signal_name"), [("n1", "SIGKILL"), (GATEWAY, "SIGTERM")])
+def test_a_program_can_be_stopped_as_soon_as_it_was_started(paths, tmp_path, name, signal_name):
+    """The first signal ends it, so supervisord need not send another one after its timeout."""
+    (tmp_path / "sitecustomize.py").write_text(HOLD_CHILDREN)
+    environment = supervisor._environment
+
+    def with_held_children(run_id, paths):
+        usual = environment(run_id, paths)
+        return usual | {"PYTHONPATH": f"{tmp_path}{os.pathsep}{usual['PYTHONPATH']}"}
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(supervisor, "_environment", with_held_children)
+        launch(paths, "n1")
+    daemon = Supervisor(paths)
+    try:
+        daemon.start_program(name)
+        daemon.stop_program(name)
+    finally:
+        (paths.run / "continue").touch()
+
+    wait_until(lambda: f"stopped: {name}" in paths.supervisor_log.read_text(), "it has ended")
+    log = paths.supervisor_log.read_text()
+    assert f"stopped: {name} (terminated by {signal_name})" in log
+    assert "killing" not in log
