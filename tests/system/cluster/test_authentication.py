@@ -4,7 +4,6 @@ import asyncio
 import http.client
 import os
 import re
-import shutil
 import sys
 import tempfile
 from contextlib import closing, suppress
@@ -22,6 +21,7 @@ from orchestrator.errors import BadConfiguration
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from raftcache.client import AsyncClient, Client, NoLocalCluster
+from tests.support.folders_in_use import delete_in_use
 from tests.support.shell import SMALL_LOG, cluster_in
 from tests.support.users import as_another_user, is_root
 from tests.support.waiting import BOUND_S, wait_until
@@ -172,7 +172,7 @@ def test_a_second_gateway_needs_tokens_too(owner):
 
 def test_a_deleted_folder_gets_advice_that_needs_no_credential(tmp_path):
     with cluster_in(tmp_path, SMALL_LOG + "base_port: auto\n" + SETTING, "--nodes", "1") as shell:
-        shutil.rmtree(tmp_path / ".cluster")
+        delete_in_use(tmp_path / ".cluster")
 
         for verb in ("status", "up"):
             _, _, err = shell(verb)

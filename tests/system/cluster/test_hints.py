@@ -10,6 +10,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
+from tests.support.folders_in_use import delete_in_use
 from tests.support.shell import SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -112,7 +113,7 @@ def test_a_setting_is_applied_without_a_loss(user, durability, nodes):
 )
 def test_a_cluster_whose_files_were_deleted_keeps_its_keys(user, durability, deleted, verbs):
     user.begin(durability, 1, authentication="credentials" in deleted)
-    (shutil.rmtree if deleted == "." else Path.unlink)(user.state / deleted)
+    (delete_in_use if deleted == "." else Path.unlink)(user.state / deleted)
 
     user.follow("status", verbs)
 
@@ -193,7 +194,7 @@ def test_a_node_suggests_no_options_unless_the_user_gives_them(tmp_path):
 def test_running_nodes_whose_folders_were_deleted_are_restarted(user):
     user.begin("fsync", 3)
     for folder in list(user.nodes.iterdir()):
-        shutil.rmtree(folder)
+        delete_in_use(folder)
     wait_until(lambda: "n1,n2,n3" in user.output("status"), "all nodes have noticed it")
 
     user.follow("status", "restart")

@@ -38,8 +38,8 @@ def test_a_stop_saves_what_an_outdated_copy_or_a_deleted_folder_lacks(shell, nod
     identities = [path.read_bytes() for path in sorted(nodes.glob("n?/identity"))]
     pids = [shell.pids()[name] for name in ("n1", "n2", "n3")]
 
-    shutil.rmtree(nodes / "n1")
-    shutil.rmtree(nodes / "n2")
+    delete_in_use(nodes / "n1")
+    delete_in_use(nodes / "n2")
     (nodes / "n2").symlink_to(tmp_path / "old/n2")
     shutil.copytree(tmp_path / "old/n3", nodes / "n3", dirs_exist_ok=True)
     for pid in pids:
@@ -53,7 +53,7 @@ def test_a_stop_saves_what_an_outdated_copy_or_a_deleted_folder_lacks(shell, nod
 
 def test_a_node_that_cannot_save_its_data_stops_only_when_it_can(shell, nodes, tmp_path):
     pid = shell.pids()["n1"]
-    shutil.rmtree(nodes / "n1")
+    delete_in_use(nodes / "n1")
     (nodes / "n1").symlink_to(tmp_path / "unmounted")
 
     os.kill(pid, signal.SIGTERM)
@@ -83,7 +83,7 @@ def test_joining_nodes_start_from_folders_that_are_put_back(shell, nodes, tmp_pa
 def test_a_refused_stop_ends_no_process_although_no_node_has_noticed_the_loss(shell, nodes):
     before = shell.pids()
     for name in ("n1", "n3"):
-        shutil.rmtree(nodes / name)
+        delete_in_use(nodes / name)
         (nodes / name).touch()
 
     code, _, err = shell("down")
@@ -97,7 +97,7 @@ def test_a_refused_stop_ends_no_process_although_no_node_has_noticed_the_loss(sh
 def test_a_stop_that_is_refused_late_starts_the_other_nodes_again(shell, nodes, monkeypatch):
     def lose_folders(*_):
         for name in ("n1", "n3"):
-            shutil.rmtree(nodes / name)
+            delete_in_use(nodes / name)
             (nodes / name).touch()
 
     shell.settled("n2")
@@ -156,7 +156,7 @@ def test_up_names_lost_files_early_and_a_rolling_restart_stores_them(shell, node
     monkeypatch.setattr(readiness, "LATE_SECONDS", 0)
     shell.document("kill", "n2", "--no-wait")
     for name in ("n1", "n3"):
-        shutil.rmtree(nodes / name)
+        delete_in_use(nodes / name)
     wait_until(lambda: shell("status")[1].count("log_deleted: ") == 2, "both nodes notice it")
 
     with pytest.raises(Unfinished, match="writes are refused") as refusal:

@@ -8,6 +8,7 @@ import pytest
 
 from orchestrator.admin.remote.access import RemoteAccess
 from raftcache.common.system.unix_sockets import accepts_connections
+from tests.support.folders_in_use import delete_in_use
 from tests.support.paths import ROOT
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until
@@ -69,7 +70,7 @@ def test_a_waiting_node_starts_from_a_folder_that_is_put_back(hosts):
     first.start(*first.arguments)
     first.wait_for("joining")
 
-    shutil.rmtree(first.data)
+    delete_in_use(first.data)
     away.rename(first.data)
 
     first.wait_for("follower", "leader")
@@ -82,7 +83,7 @@ def test_the_socket_for_probes_follows_a_folder_to_another_disk(hosts):
     moved = host.data.with_name("moved")
     subprocess.run(["cp", "-a", host.data, moved], check=True)
 
-    shutil.rmtree(host.data)
+    delete_in_use(host.data)
     host.data.symlink_to(moved)
 
     wait_until(lambda: accepts_connections(moved / "run/admin.sock"), "the node listens there")
