@@ -62,7 +62,8 @@ def test_jobs_in_a_cache_database_have_a_warning(page: LivePage, cache: Client) 
 
 def test_the_failed_jobs_of_a_library_are_counted(page: LivePage, cache: Client) -> None:
     push_job(cache, b"redis/15/celery")
-    assert page.see("dd[data-field=queues]", "1 waiting").inner_text() == "1 waiting"
+    # At first, the page may show the counts of an earlier test, which contain the same words.
+    wait_until(lambda: page.text("dd[data-field=queues]") == "1 waiting", "the job is counted")
 
     push_job(cache, b"redis/15/resque:failed")
 
