@@ -399,11 +399,16 @@ def test_a_script_whose_conflict_was_dropped_does_not_succeed(wire, monkeypatch)
 
 @pytest.fixture
 def fail(monkeypatch):
-    """Return a function that lets requests fail: the next ones, where it is given an error."""
+    """Return a function that lets requests fail: the next ones, where it is given an error.
+
+    Requests in the background do not count: they may be sent after their command was answered.
+    """
     planned = []
 
     async def failing(request):
-        if planned and (error := planned.pop(0)):
+        step = request.fields.get("step")
+        is_background = request.op == "redis_cursor" or step in {"abort", "renew"}
+        if planned and not is_background and (error := planned.pop(0)):
             raise error
         return await request.send()
 
