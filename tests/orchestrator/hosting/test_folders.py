@@ -254,7 +254,8 @@ def test_a_cluster_outlives_the_mount_through_which_it_was_started(tmp_path):
     [
         ("rm cluster.yaml; mkdir sub", "app/sub", ()),
         ("rm cluster.yaml", ".", ("--file", "app/cluster.yaml")),
-        ("rm -r cluster.yaml .cluster", "app", ()),
+        # A running node can create a file while its folder is being emptied.
+        ("rm cluster.yaml; until rm -rf .cluster; do :; done", "app", ()),
         ("ln -sf missing cluster.yaml", "app", ()),
         ("echo '<<<<<<< [' > cluster.yaml", "app", ()),
     ],

@@ -20,6 +20,7 @@ from orchestrator.hosting.processes import process, runs
 from raftcache.client.discovery import local_endpoints
 from raftcache.errors import StorageError
 from tests.orchestrator.hosting.destructive_places import COMMANDS, STOPS, WIPES
+from tests.support.folders_in_use import copy_in_use
 from tests.support.shell import SMALL_LOG, Shell, cluster_in
 from tests.support.waiting import wait_until
 
@@ -228,7 +229,8 @@ def test_copied_and_moved_folders_share_no_sockets_in_tmp(tmp_path, monkeypatch)
     first = tmp_path / "first"
     first.mkdir()
     with cluster_in(first, YAML) as original:
-        copy = Shell(shutil.copytree(first, tmp_path / "copy", symlinks=True), YAML)
+        copy_in_use(first, tmp_path / "copy")
+        copy = Shell(tmp_path / "copy", YAML)
         copy.document("down", "--wipe")
         original.folder = first.rename(tmp_path / "moved")
         first.mkdir()

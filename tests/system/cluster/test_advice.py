@@ -20,6 +20,7 @@ from raftcache.client import Client
 from raftcache.errors import StorageError
 from raftcache.storage.wal_format import SECTOR_BYTES
 from tests.support.damaged_folders import flipped
+from tests.support.folders_in_use import copy_in_use, delete_in_use
 from tests.support.settling import settle
 from tests.support.shell import cluster_in
 from tests.support.views import FixedStatuses
@@ -180,7 +181,7 @@ def test_the_snapshot_of_one_node_is_combined_with_the_log_of_another(operator):
 def test_data_that_is_only_in_the_memory_of_the_last_node_is_recovered(operator):
     operator.cluster.kill("n1,n2")
     for name, command in (("n1", "start n2"), ("n2", "recover"), ("n3", "recover")):
-        shutil.rmtree(operator.paths.data(name))
+        delete_in_use(operator.paths.data(name))
         assert operator.advice("status") == f"bin/cluster {command}"
 
     assert operator.advice("start", code=75) == "bin/cluster recover"
@@ -242,7 +243,7 @@ def test_a_node_starts_with_an_old_copy_of_its_folder(tmp_path, is_third_damaged
         leader = operator.cluster.wait("ready").leader
         name, third = sorted({"n1", "n2", "n3"} - {leader})
         folder = operator.paths.data(name)
-        shutil.copytree(folder, tmp_path / "copy")
+        copy_in_use(folder, tmp_path / "copy")
         operator.write()
         settle(operator.cluster)
         operator.write()

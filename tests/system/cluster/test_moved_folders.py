@@ -3,7 +3,6 @@
 import os
 import shutil
 import signal
-import subprocess
 
 import psutil
 import pytest
@@ -12,7 +11,7 @@ from orchestrator.errors import Unfinished
 from orchestrator.hosting import readiness
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.last_copy import LastCopies
-from tests.support.folders_in_use import delete_in_use
+from tests.support.folders_in_use import copy_in_use, delete_in_use
 from tests.support.shell import cluster_in
 from tests.support.waiting import wait_until
 
@@ -33,7 +32,7 @@ def nodes(shell):
 
 
 def test_a_stop_saves_what_an_outdated_copy_or_a_deleted_folder_lacks(shell, nodes, tmp_path):
-    shutil.copytree(nodes, tmp_path / "old")
+    copy_in_use(nodes, tmp_path / "old")
     shell.document("set", "key", "later")
     identities = [path.read_bytes() for path in sorted(nodes.glob("n?/identity"))]
     pids = [shell.pids()[name] for name in ("n1", "n2", "n3")]
@@ -113,16 +112,12 @@ def test_a_stop_that_is_refused_late_starts_the_other_nodes_again(shell, nodes, 
     shell.document("up")
 
 
-def copy(source, target):
-    subprocess.run(["cp", "-a", f"{source}/.", target], check=True)
-
-
 @pytest.mark.parametrize("is_deleted", [False, True], ids=["renamed", "deleted"])
 def test_the_cluster_continues_in_a_copy_that_replaces_its_folder(
     shell, nodes, tmp_path, is_deleted
 ):
     state = nodes.parent
-    copy(state, tmp_path / "copy")
+    copy_in_use(state, tmp_path / "copy", sockets=True)
     shell.document("set", "key", tmp_path.name)
     original = state.rename(tmp_path / "original").resolve()
     if is_deleted:
@@ -142,7 +137,7 @@ def test_a_copy_at_the_former_path_of_a_renamed_cluster_is_only_a_copy(shell, no
     state = nodes.parent
     renamed = state.rename(shell.folder / "renamed")
     shell.document("--state", "renamed", "status")
-    copy(renamed, state)
+    copy_in_use(renamed, state, sockets=True)
 
     _, _, err = shell("restart", "n1")
 

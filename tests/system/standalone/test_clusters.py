@@ -8,16 +8,12 @@ import pytest
 
 from orchestrator.admin.remote.access import RemoteAccess
 from raftcache.common.system.unix_sockets import accepts_connections
-from tests.support.folders_in_use import delete_in_use
+from tests.support.folders_in_use import copy_in_use, delete_in_use
 from tests.support.paths import ROOT
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
-
-
-def copy_data(source, target):
-    shutil.copytree(source.data, target.data, ignore=shutil.ignore_patterns("*.sock"))
 
 
 def test_wait_ends_when_two_nodes_form_a_cluster_and_a_third_joins_later(hosts, capfd):
@@ -81,7 +77,7 @@ def test_a_waiting_node_starts_from_a_folder_that_is_put_back(hosts):
 def test_the_socket_for_probes_follows_a_folder_to_another_disk(hosts):
     [host] = hosts.cluster(1)
     moved = host.data.with_name("moved")
-    subprocess.run(["cp", "-a", host.data, moved], check=True)
+    copy_in_use(host.data, moved, sockets=True)
 
     delete_in_use(host.data)
     host.data.symlink_to(moved)
@@ -96,7 +92,7 @@ def test_a_node_can_move_but_never_runs_at_two_addresses(hosts):
     other = next(host for host in nodes if host is not original)
     name = original.status()["node"]
     copy, moved = hosts.add(2)
-    copy_data(original, copy)
+    copy_in_use(original.data, copy.data)
 
     copy.start(*original.arguments)
 
@@ -108,7 +104,7 @@ def test_a_node_can_move_but_never_runs_at_two_addresses(hosts):
     assert not any(host.status()["alarms"] for host in nodes)
 
     original.stop()
-    copy_data(original, moved)
+    copy_in_use(original.data, moved.data)
     moved.start(*original.arguments)
     moved.wait_for("follower", "leader")
     access = RemoteAccess([moved.endpoint], "the test")
