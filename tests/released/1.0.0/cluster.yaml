@@ -1,7 +1,0 @@
-cluster: kept
-nodes: 3
-base_port: 24400
-gateway: {http: 127.0.0.1:24480}
-storage: {segment: 64KiB, snapshot_wal: 256KiB}
-cache: {eviction: volatile-lru}
-limits: {history: 9MiB}
