@@ -73,19 +73,24 @@ from orchestrator.hosting.processes.ports import is_free
 HOST = "127.0.0.99"  # Other tests reserve no ports at this address.
 bases = []
 
-@pytest.fixture(scope="class")
-def shared():
+def create_cluster():
     reservation = new_cluster.reserve_ports(HOST, [1], start=os.getpid())
     reservation.close()
     bases.append(reservation.base)
+
+@pytest.fixture(scope="class")
+def shared():
+    create_cluster()
 
 @pytest.mark.parametrize("case", range(2))
 class TestShared:
     def test_reserved(self, shared, case):
         assert not is_free(HOST, bases[0])
+        assert not is_free(HOST, bases[-1])
+        create_cluster()  # as after a wipe
 
 def test_released():
-    assert is_free(HOST, bases[0])
+    assert all(is_free(HOST, base) for base in bases)
 """
 
 PASSING_STEPS = {

@@ -11,6 +11,10 @@ import pytest
 from orchestrator.hosting.lifecycle import new_cluster
 from orchestrator.hosting.processes.ports import reserve_ports
 
+_successors = {}
+"""Reserves the ports of the newest cluster in the folder of each shared fixture, because a test may
+wipe the first cluster. The key is ``start`` of ``reserve_ports``, which follows from the folder."""
+
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol():
@@ -25,17 +29,24 @@ def pytest_fixture_setup(fixturedef, request):
         return (yield)
     reservations = ExitStack()
     request.addfinalizer(reservations.close)
-    with keep_reservations_in(reservations):
+    with keep_reservations_in(reservations, is_shared=True):
         return (yield)
 
 
-def keep_reservations_in(reservations):
+def keep_reservations_in(reservations, *, is_shared=False):
     """Return a patch under which new clusters keep their ports until ``reservations`` closes."""
 
-    def reserve(*arguments, **named):
-        reservation = reserve_ports(*arguments, **named)
-        if reservation is not None:
-            reservations.enter_context(reservation._socket.dup())
+    def reserve(host, offsets, *, start):
+        reservation = reserve_ports(host, offsets, start=start)
+        if reservation is None:
+            return None
+        reservations.enter_context(reservation._socket.dup())
+        if start in _successors:
+            _successors[start].close()
+            _successors[start].enter_context(reservation._socket.dup())
+        elif is_shared:
+            _successors[start] = reservations.enter_context(ExitStack())
+            reservations.callback(_successors.pop, start)
         return reservation
 
     return patch.object(new_cluster, "reserve_ports", reserve)
