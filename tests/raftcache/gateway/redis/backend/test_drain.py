@@ -9,7 +9,17 @@ from raftcache.gateway.redis.blocking import unacknowledged
 from raftcache.gateway.redis.commands.pops import POPS
 from raftcache.gateway.redis.commands.table import COMMANDS
 from tests.support.fake_node import refusal
-from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, mentions, read, run, send
+from tests.support.redis_cluster import (
+    JOBS,
+    OK,
+    has_reply,
+    is_write,
+    mentions,
+    operations_in,
+    read,
+    run,
+    send,
+)
 from tests.support.waiting import BOUND_S, wait_until
 
 LONG_SECONDS = 1_000
@@ -289,6 +299,31 @@ def test_a_job_is_requeued_if_an_outage_and_a_stop_prevent_its_record(cluster, j
     cluster.store.expire(*cluster.store.sessions)
 
     assert "l" in cluster.names
+
+
+def test_a_job_is_requeued_although_the_outage_ends_during_the_stop(cluster, jobs, monkeypatch):
+    """The outage ends while the gateway pauses after its failure to record the delivery."""
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", LONG_SECONDS)
+    monkeypatch.setattr(unacknowledged, "RETRY_SECONDS", 2)
+    cluster.refuse(records_a_delivery, "no_leader")
+    run(jobs, "RPUSH l a; BLPOP l 0")
+    cluster.await_answered(records_a_delivery)
+    cluster.lose_majority()
+    send(jobs, "SET taken a")
+    cluster.pass_deadlines()
+
+    cluster.gateway.begin_stop()
+    assert jobs.is_closed()
+    cluster.recover()
+    cluster.gateway.stop()
+    cluster.store.expire(*cluster.store.sessions)
+
+    assert "taken" not in cluster.names
+    assert "l" in cluster.names
+
+
+def records_a_delivery(request):
+    return any(operation["op"] == "expire" for operation in operations_in(request))
 
 
 def test_a_worker_that_waits_for_memory_gets_no_error(cluster, jobs):
