@@ -267,9 +267,13 @@ class Cluster(ExitStack):
 
     def advance(self, seconds, meanwhile=lambda: None):
         """Advance the clock of the gateway, as if it had stalled. The node's time stands still."""
+        self.begin_to_advance(seconds, meanwhile)
+        self.settle()
+
+    def begin_to_advance(self, seconds, meanwhile=lambda: None):
+        """Like :meth:`advance`, but do not wait for the effects, which may end the gateway."""
         self.settle()
         self.gateway._loop.call_soon_threadsafe(self._skip, seconds, meanwhile)
-        self.settle()
 
     def pass_deadlines(self, count=1):
         """Advance the gateway's clock by the time limit of a command, ``count`` times."""

@@ -10,6 +10,7 @@ from raftcache.gateway.redis.commands.pops import POPS
 from raftcache.gateway.redis.commands.table import COMMANDS
 from tests.support.fake_node import refusal
 from tests.support.redis_cluster import (
+    COMMAND_SECONDS,
     JOBS,
     OK,
     has_reply,
@@ -314,6 +315,30 @@ def test_a_job_is_requeued_although_the_outage_ends_during_the_stop(cluster, job
 
     cluster.gateway.begin_stop()
     assert jobs.is_closed()
+    cluster.recover()
+    cluster.gateway.stop()
+    cluster.store.expire(*cluster.store.sessions)
+
+    assert "taken" not in cluster.names
+    assert "l" in cluster.names
+
+
+@pytest.mark.parametrize("keep_seconds", [COMMAND_SECONDS / 4, LONG_SECONDS], ids=["timer", "stop"])
+def test_no_acknowledgement_outlasts_the_record_of_its_job(
+    cluster, jobs, monkeypatch, keep_seconds
+):
+    """The outage ends after the deadline of the record, and before that of a later write."""
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", keep_seconds)
+    run(jobs, "RPUSH l a; BLPOP l 0")
+    cluster.await_answered(records_a_delivery)
+    cluster.lose_majority()
+    send(jobs, "SET taken a")
+    cluster.advance(COMMAND_SECONDS / 2)
+    cluster.gateway.begin_stop()
+    wait_until(lambda: state_of(cluster).backend.drain.is_active)
+    cluster.begin_to_advance(COMMAND_SECONDS * 5 / 8)
+    assert jobs.is_closed()
+
     cluster.recover()
     cluster.gateway.stop()
     cluster.store.expire(*cluster.store.sessions)
