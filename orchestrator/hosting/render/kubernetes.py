@@ -25,6 +25,8 @@ _PRE_STOP_SECONDS = 10
 """How long a gateway goes on listening while all hosts learn that its Service has dropped it."""
 _START_SECONDS = 300
 """How long a process may take to open its ports, with a wide margin for a busy host."""
+_AFFINITY_SECONDS = 86_400
+"""The most that Kubernetes allows. It counts from a client's last new connection."""
 _DATA = "/data"
 _KEYS = "/keys"
 _WITHOUT_PRIVILEGES = {
@@ -264,8 +266,17 @@ def _jobs_service(cluster: str, spec: Spec, selector: dict[str, str]) -> Documen
     name = f"{cluster}-jobs"
     port = commands.redis_port(spec)
     comment = f"""
-Job systems connect to rediss://:TOKEN@{name}.NAMESPACE.svc:{port}."""
-    return comment, _service(name, cluster, {"redis": port}, selector=selector)
+Job systems connect to rediss://:TOKEN@{name}.NAMESPACE.svc:{port}.
+- sessionAffinity: a worker may take a job on one connection and record it on another. If these
+  reach different gateways, the loss of one gateway can lose the job."""
+    return comment, _service(
+        name,
+        cluster,
+        {"redis": port},
+        selector=selector,
+        sessionAffinity="ClientIP",
+        sessionAffinityConfig={"clientIP": {"timeoutSeconds": _AFFINITY_SECONDS}},
+    )
 
 
 def _gateway_container(

@@ -140,6 +140,15 @@ def test_no_service_leads_to_a_gateway_that_is_not_ready():
         assert "publishNotReadyAddresses" not in OBJECTS["Service", name]
 
 
+def test_only_the_service_for_jobs_keeps_a_client_with_one_gateway():
+    jobs = OBJECTS["Service", "shop-jobs"]
+
+    assert [name for (_, name), one in OBJECTS.items() if "sessionAffinity" in one] == ["shop-jobs"]
+    assert jobs["sessionAffinity"] == "ClientIP"
+    assert jobs["sessionAffinityConfig"] == {"clientIP": {"timeoutSeconds": 24 * 60 * 60}}
+    assert "clusterIP" not in jobs  # The connections to a headless Service pass no proxy.
+
+
 def test_a_gateway_has_minutes_to_start():
     [container] = POD["spec"]["containers"]
     probe = container["startupProbe"]

@@ -325,7 +325,9 @@ def test_an_upgrade_of_a_released_file_replaces_the_gateways_last(demo, tmp_path
     assert {one, other, *nodes} == {NEXT}
     assert len(nodes) >= 2  # The last node reports its readiness a moment after it has caught up.
     assert [image_of(pod) for pod in demo.kubelet.pods(GATEWAY).values()] == [NEXT, NEXT]
-    assert "publishNotReady" not in demo.kubectl("get", "service/demo-jobs", "-o", "json").stdout
+    jobs = demo.kubectl("get", "service/demo-jobs", "-o", "json").stdout
+    assert "publishNotReady" not in jobs
+    assert '"sessionAffinity": "ClientIP"' in jobs
 
 
 def test_a_gateway_that_can_not_start_gets_no_connections_and_replaces_no_gateway(demo):
