@@ -95,8 +95,8 @@ class Sender(Protocol):
     ) -> Result:
         """Send a request, and return its reply."""
 
-    def note_job_reserve(self, error: RequestError) -> bool:
-        """Return whether an error says that memory is full, but that workers have a reserve."""
+    def note_lack_of_space(self, error: RequestError) -> bool:
+        """Return whether an error says that the memory or a disk is full, so that workers wait."""
 
     async def retry_when_unlocked(self, batch: list[Entry]) -> None:
         """Requeue the commands that a database lock has rejected."""
@@ -254,7 +254,7 @@ class CommandQueue(RequestQueue[Entry]):
                 self._flush_soon()
             return
         error = self._sender.failure(reply)
-        if self._has_job_writes and self._sender.note_job_reserve(error):
+        if self._has_job_writes and self._sender.note_lack_of_space(error):
             self._start(batch, self._send(batch))
         else:
             self._start(batch, self._recover(batch, op, error, sent))

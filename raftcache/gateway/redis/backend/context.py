@@ -16,14 +16,14 @@ class WaitPolicy(msgspec.Struct, frozen=True):
 
     for_quorum: bool
     """Whether the command waits through an outage, for as long as a caller stays connected."""
-    for_memory: bool = True
-    """Whether a worker's write is retried until there is memory. Otherwise the write fails."""
+    for_space: bool = True
+    """Whether a worker's write waits for memory and disk space. Otherwise the write fails."""
     for_locks_until: float | None = None
     """After this time, a write that a lock or a reservation delays gets ``MustWaitError``."""
 
     def without_blocking_others(self) -> "WaitPolicy":
         """Return the policy for a write behind which other commands queue."""
-        return WaitPolicy(self.for_quorum, for_memory=False, for_locks_until=0)
+        return WaitPolicy(self.for_quorum, for_space=False, for_locks_until=0)
 
 
 _CACHE_POLICY: Final = WaitPolicy(for_quorum=False)

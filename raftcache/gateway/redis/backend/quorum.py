@@ -30,18 +30,18 @@ class Quorum:
     """Tracks whether the gateway can reach a majority of the nodes.
 
     ``probe`` sends a linearizable read. ``start`` runs a coroutine as a background task.
-    ``await_memory`` pauses a write that waits for memory, and returns whether to retry the write.
+    ``await_space`` pauses a write that waits for space, and returns whether to retry.
     """
 
     def __init__(
         self,
         probe: Callable[[], Awaitable[object]],
         start: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
-        await_memory: Callable[[CommandContext], Awaitable[bool]],
+        await_space: Callable[[CommandContext], Awaitable[bool]],
     ) -> None:
         self._probe = probe
         self._start = start
-        self._await_memory = await_memory
+        self._await_space = await_space
         self._probing: asyncio.Task[None] | None = None
         self._recovering: asyncio.Task[None] | None = None
         self._probe_error: RequestError | None = None
@@ -159,8 +159,8 @@ class Quorum:
 
     async def _await_recovery(self, context: CommandContext, *, timed_out: bool) -> bool:
         """Wait for a quorum, or until the clients disconnect. Return whether to continue."""
-        if context.callers and context.callers[0].worker.lacks_memory:
-            return await self._await_memory(context)
+        if context.callers and context.callers[0].worker.lacks_space:
+            return await self._await_space(context)
         began = monotonic()
         if self._recovering is None:
             self._recovering = self._start(self._probe_until_answered())

@@ -67,8 +67,8 @@ class Waiter:
         return self.turn is not None and not (self.is_blocked or self.changed.is_set())
 
     @property
-    def waits_for_memory(self) -> bool:
-        """Whether the command's write was refused for lack of memory, and is being retried."""
+    def waits_for_space(self) -> bool:
+        """Whether the command's write was refused for lack of space, and is being retried."""
         return any(caller.worker.refused_since is not None for caller in self.context.callers)
 
 
@@ -321,7 +321,7 @@ class Queues:
         yield from filter(is_earlier, self._readers.get(key, ()))
         for queue in self._consumers.get(key, {}).values():
             first, last = (next(filter(is_earlier, end), None) for end in (queue, reversed(queue)))
-            if first and last and not first.waits_for_memory:
+            if first and last and not first.waits_for_space:
                 yield from (first, last)  # The last consumer may not have blocked yet.
 
     def _with_sources(self, keys: Iterable[bytes]) -> list[bytes]:

@@ -100,7 +100,7 @@ class SmallerDeliveries:
 async def _unless_refused(write: Awaitable[Results], context: CommandContext) -> Results | None:
     """Return the results of a write, or None if it was refused for its size."""
     policy = context.waits
-    context.waits = replace(policy, for_memory=False)
+    context.waits = replace(policy, for_space=False)
     try:
         return await write
     except ReplySizeError:

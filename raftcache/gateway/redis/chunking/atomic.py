@@ -35,7 +35,8 @@ from .turns import in_turns
 NO_TRANSACTIONS: Final = (Unsupported, Forbidden, NoSpace)
 """The errors that mean that large transactions are unavailable.
 
-This happens during an upgrade, with a read-only token, and on a full disk.
+This happens during an upgrade, with a read-only token, and on a full disk, where only
+the transactions of workers wait.
 """
 
 

@@ -19,6 +19,7 @@ from raftcache.errors import (
     BadRequest,
     Conflict,
     InternalError,
+    NoSpace,
     Overloaded,
     OverQuota,
     RequestError,
@@ -71,10 +72,10 @@ SLOW_BEGIN_MS: Final = 1_000
 late by its duration."""
 COMMIT_TIMEOUTS: Final = 4
 """A commit of many keys takes seconds, so it has this many times the timeout of a command."""
-MEMORY_PAUSE_FACTOR: Final = 4
-"""A transaction that waits for memory pauses for this many times the duration of its attempt. The
-attempt has locked out the workers that could free memory."""
-MEMORY_PAUSE_SECONDS_MAX: Final = 3.0
+SPACE_PAUSE_FACTOR: Final = 4
+"""A transaction that waits for space pauses for this many times the duration of its attempt. The
+attempt has locked out the workers that could free space."""
+SPACE_PAUSE_SECONDS_MAX: Final = 3.0
 
 _NEEDS_UPGRADE: Final = (
     "this is too large for one request, and a large transaction needs command version 8 on every"
@@ -127,11 +128,11 @@ async def run(
                 return await transaction.run(body)
             except Conflict:
                 aborts += 1
-            except OverQuota as error:
+            except (OverQuota, NoSpace) as error:
                 if not transaction.is_of_worker:
                     raise
-                pause = min(MEMORY_PAUSE_SECONDS_MAX, MEMORY_PAUSE_FACTOR * (monotonic() - began))
-                if not await backend.await_memory(context, pause):
+                pause = min(SPACE_PAUSE_SECONDS_MAX, SPACE_PAUSE_FACTOR * (monotonic() - began))
+                if not await backend.await_space(context, pause):
                     raise Overloaded(str(error), applied="no") from None
     raise Overloaded(f"the transaction was aborted {ATTEMPTS_MAX} times", applied="no")
 
@@ -169,8 +170,10 @@ class LargeTransaction:
 
     @property
     def is_of_worker(self) -> bool:
-        """Whether the latest writes came from a worker."""
-        return self._fields.get("job_write") == "worker"
+        """Whether the latest writes came from a worker, or a worker is about to write."""
+        if kind := self._fields.get("job_write"):
+            return kind == "worker"
+        return self._writes and any(caller.worker.is_working for caller in self._context.callers)
 
     async def run(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:
         """Begin, await ``body``, and commit."""

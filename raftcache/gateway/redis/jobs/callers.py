@@ -6,7 +6,7 @@ from typing import TypeAlias
 
 
 class WorkerState:
-    """Whether a client works on jobs, and whether its write waits for memory.
+    """Whether a client works on jobs, and whether its write waits for memory or disk space.
 
     A client begins as a producer. A recognized worker stays a worker. A scheduler counts as a
     worker only until it has requeued its due jobs. Only the methods below change the fields.
@@ -18,9 +18,14 @@ class WorkerState:
         """The sorted set from which the client has removed jobs that are not requeued yet."""
         self.removed_jobs = 0
         self.refused_since: float | None = None
-        """Since when the client's current write has been waiting for memory."""
-        self.lacks_memory = False
-        """Whether the client's next retry waits for memory, and not for a quorum."""
+        """Since when the client's current write has been waiting for space."""
+        self.lacks_space = False
+        """Whether the client's next retry waits for space, and not for a quorum."""
+
+    @property
+    def is_working(self) -> bool:
+        """Whether the client is a worker, or a scheduler that has yet to requeue its due jobs."""
+        return self.is_recognized or self.removed_from is not None
 
     def recognize(self) -> None:
         """Treat the client as a worker from now on."""
@@ -41,16 +46,16 @@ class WorkerState:
             self.removed_from = None
 
     def on_refused(self) -> None:
-        """Begin or continue to wait for memory."""
-        self.lacks_memory = True
+        """Begin or continue to wait for space."""
+        self.lacks_space = True
         self.refused_since = self.refused_since or monotonic()
 
     def on_refusal_handled(self) -> None:
         """Record that the refused write is about to be retried, or to fail."""
-        self.lacks_memory = False
+        self.lacks_space = False
 
     def on_accepted(self) -> None:
-        """Stop waiting for memory."""
+        """Stop waiting for space."""
         self.refused_since = None
 
     def take_over(self, earlier: "WorkerState") -> None:

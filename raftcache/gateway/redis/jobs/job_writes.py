@@ -1,4 +1,4 @@
-"""Tells workers from producers, which matters when memory is full.
+"""Tells workers from producers, which matters when the memory or a disk is full.
 
 The nodes refuse producers first, and keep a reserve for workers (``node.memory.job_reserve``). They
 can't tell the two apart, for two reasons. A request merges the commands of many connections. And a
@@ -6,7 +6,8 @@ scheduler that has just removed a due job pushes it with the same command as a p
 
 Once the nodes have refused a write, the gateway therefore labels each write to a job database with
 its kind. A merged request may not use the reserve. A refused request is split and retried.
-A worker's write is never refused: when the reserve is used up, the write waits.
+A worker's write is never refused: when the reserve is used up, the write waits. A disk has no
+reserve, so a worker's write waits as soon as it is refused.
 """
 
 from collections.abc import Callable, Iterable
@@ -15,7 +16,7 @@ from time import monotonic
 from typing import Final, NamedTuple, TypeAlias
 
 from raftcache.client.raw import Operation, Result
-from raftcache.errors import Overloaded, OverQuota, RequestError
+from raftcache.errors import Overloaded, RequestError
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS, flattened
 from raftcache.gateway.redis.resp.replies import Reply, encode
 from raftcache.job_systems.in_use import LibrariesInUse, name_of
@@ -68,7 +69,7 @@ class JobWrites:
         self._worker_ids = WorkerIds()
         self._has_seen_worker = False
         self._refused: dict[int, Caller] = {}
-        """The callers whose writes have waited for memory most recently, by the write's hash."""
+        """The callers whose writes have waited for space most recently, by the write's hash."""
 
     def observe(self, caller: Caller, operations: list[Operation], deliver: _Deliver) -> _Deliver:
         """Like :meth:`note_workers`. Return a replacement for ``deliver`` that sees the outcome."""
@@ -175,12 +176,17 @@ class JobWrites:
         return self.kind_of(callers, sample)
 
     def on_refused(
-        self, callers: Callers, operations: list[Operation], error: OverQuota, *, is_divisible: bool
+        self,
+        callers: Callers,
+        operations: list[Operation],
+        error: RequestError,
+        *,
+        is_divisible: bool,
     ) -> RequestError:
-        """Return the error for a write that the nodes have refused because memory is full.
+        """Return the error for a write that the nodes have refused for lack of space.
 
         For a single command of a worker, the result is ``Overloaded``, which causes a retry.
-        Several commands are split first, because an early command may free memory for the rest.
+        Several commands are split first, because an early command may free space for the rest.
         """
         self._learn_from_refusal(callers, operations, error)
         caller, writes = callers[0], self._writes_of(operations)
@@ -193,7 +199,7 @@ class JobWrites:
         return Overloaded(str(error), applied="no")
 
     def on_accepted(self, callers: Callers) -> None:
-        """Record that the writes of these callers no longer wait for memory."""
+        """Record that the writes of these callers no longer wait for space."""
         for caller in callers:
             caller.worker.on_accepted()
 
@@ -206,7 +212,7 @@ class JobWrites:
             self._worker_ids.learn(self._write_of(operation, key_type).key)
 
     def _learn_from_refusal(
-        self, callers: Callers, operations: list[Operation], error: OverQuota
+        self, callers: Callers, operations: list[Operation], error: RequestError
     ) -> None:
         """Record the libraries that the leader has found, and examine the write again."""
         library_keys = error.extra.get("library_keys", ())

@@ -48,6 +48,18 @@ def test_a_full_disk_refuses_writes_only_at_the_leader():
     assert "would stop writes" not in judged(3, n1=full, n2=full, n3=full).summary
 
 
+@pytest.mark.parametrize("alarm", [alarms.DISK_FULL, alarms.DISK_SHORT])
+@pytest.mark.parametrize("full_nodes", [["n1"], ["n1", "n2", "n3"]])
+def test_workers_wait_if_the_leader_of_job_databases_lacks_disk_space(alarm, full_nodes):
+    def problems(names, never_evict):
+        full = {"alarms": [alarm], "settings": {"never_evict": never_evict}}
+        return judged(3, **dict.fromkeys(names, full)).problems
+
+    assert problems(full_nodes, ["redis/15/"])[1:] == ("writes of job workers wait for disk space",)
+    assert problems(full_nodes, ["sessions/"])[1:] == ()
+    assert problems(["n2"], ["redis/15/"]) == ()
+
+
 def test_workers_are_not_blamed_without_a_quorum():
     health = judged(3, n2="killed", n3="killed")
 

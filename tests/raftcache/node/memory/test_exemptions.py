@@ -113,6 +113,8 @@ def test_full_disk_accepts_locks_claims_and_transactions_that_shrink_the_data():
 
     for refused in (write(b"0", 4 * KIB), write(b"new", 0), write(b"lock", KIB + 1, bind=True)):
         assert cluster.ask(leader, "txn", then=[refused], session=session)["error"] == "no_space"
+    labelled = cluster.ask(leader, "group", do=[write(b"new", 0)], job_write="other")
+    assert (labelled["error"], labelled["library_keys"]) == ("no_space", [])
     assert cluster.ask(leader, **write(b"lock", KIB, **bound))["ok"]
     for job in range(jobs):
         claim = [write(b"claim", 10, bind=True), write(b"lock", 10, bind=True)]

@@ -1,4 +1,4 @@
-"""When the workers' reserve is used up, every write of a worker waits for memory."""
+"""When the workers' reserve is used up or a disk is full, every write of a worker waits."""
 
 import socket
 
@@ -25,6 +25,11 @@ WRITES = {
     "large script": (f"{PUSH_SCRIPT} 3000", 3_000),
 }
 """Each form of a write, and how many elements it adds."""
+FULL_DISKS = {
+    "this release": refusal("no_space", "no", has_job_reserve=True),
+    "1.0.0": refusal("no_space", "no"),
+}
+"""What nodes reply if a disk is full."""
 INCREMENTS = {
     "command": "HINCRBY counts count 1",
     "script": """EVAL "return redis.call('HINCRBY', KEYS[1], 'count', 1)" 1 counts""",
@@ -40,10 +45,11 @@ def use_up_reserve(cluster):
     cluster.answer(is_write, refusal("over_quota", "no", has_job_reserve=True))
 
 
-def refuse_lines(cluster):
-    def adds_line(request):
-        return is_write(request) and "b'line'" in repr(request)
+def adds_line(request):
+    return is_write(request) and "b'line'" in repr(request)
 
+
+def refuse_lines(cluster):
     cluster.answer(adds_line, refusal("over_quota", "no", has_job_reserve=True))
 
 
@@ -83,6 +89,46 @@ def test_every_form_of_a_producers_write_is_refused(cluster, wire, form):
 
     assert run(wire, WRITES[form][0])[-1].startswith(b"-OOM")
     assert "worker" not in kinds(cluster)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", WRITES)
+@pytest.mark.parametrize(
+    ("nodes", "is_refused"),
+    [("this release", adds_line), ("this release", is_write), ("1.0.0", adds_line)],
+)
+def test_every_form_of_a_workers_write_waits_for_disk_space(cluster, wire, form, nodes, is_refused):
+    """A full log refuses all writes. Before that, a node refuses only new data."""
+    run(wire, "LPOP queue")
+    write, count = WRITES[form]
+    cluster.forget_requests()
+    cluster.answer(is_refused, FULL_DISKS[nodes])
+    send(wire, write)
+    wait_until(lambda: sum(map(is_refused, cluster.writes)) > 4, "the write is retried")
+
+    cluster.recover()
+
+    assert not [reply for reply in read(wire, write.count(";") + 1) if reply.startswith(b"-")]
+    assert wire.ask("LLEN", "log") == b":%d\r\n" % count
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", WRITES)
+@pytest.mark.parametrize("nodes", FULL_DISKS)
+def test_every_form_of_a_producers_write_is_refused_on_a_full_disk(cluster, wire, form, nodes):
+    cluster.answer(adds_line, FULL_DISKS[nodes])
+
+    assert b"no_space" in run(wire, WRITES[form][0])[-1]
+
+
+def test_a_full_disk_does_not_make_the_gateway_send_kinds_to_old_nodes(cluster, wire):
+    """The nodes of 0.3.0 would refuse these writes even after the disk has space again."""
+    cluster.answer(adds_line, FULL_DISKS["1.0.0"])
+    assert wire.ask("RPUSH", "log", "line").startswith(b"-ERR")
+    cluster.forget_requests()
+
+    assert wire.ask("RPUSH", "log", "other") == ONE
+    assert not kinds(cluster)
 
 
 @pytest.mark.slow
