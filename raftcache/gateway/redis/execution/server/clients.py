@@ -26,7 +26,7 @@ _log = logging.getLogger("raftcache.gateway")
 def quit_(client: ClientState, _arguments: Arguments) -> Reply:
     """``QUIT``."""
     client.has_quit = True
-    client.gateway.waiters.acknowledge_pop(client.link)
+    client.gateway.waiters.kept_pops.release(client.link)
     return OK
 
 

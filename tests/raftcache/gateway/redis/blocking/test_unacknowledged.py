@@ -8,7 +8,7 @@ from raftcache.gateway.redis.commands.collections.blocking_pops import ROWS
 from raftcache.gateway.redis.commands.pops import GROUP_READS, POPS
 from raftcache.operations import HELD_PREFIX
 from raftcache.store.state.sessions import SessionLimits
-from tests.support.redis_cluster import JOBS, OK, Cluster, operations_in, run, send
+from tests.support.redis_cluster import JOBS, OK, Cluster, has_reply, operations_in, run, send
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
 
@@ -188,15 +188,58 @@ def test_other_pops_are_acknowledged_after_their_reply(database, mode):
         wait_until(lambda: not held_keys(cluster))
 
 
-def test_the_oldest_pop_is_acknowledged_if_too_many_are_kept(cluster, worker, monkeypatch):
+@pytest.fixture
+def at_the_limit(cluster, worker, monkeypatch):
+    """Keep as many pops as the gateway may, and fill the keys of the examples."""
     assert SessionLimits().bound_keys >= 2 * unacknowledged.KEPT_MAX
     monkeypatch.setattr(unacknowledged, "KEPT_MAX", 2)
-    [oldest] = held_keys(cluster)
-    take_job(cluster)
-    assert oldest in held_keys(cluster)
-    take_job(cluster)
-    wait_until(lambda: oldest not in held_keys(cluster))
-    assert len(held_keys(cluster)) == 2
+    run(take_job(cluster), FILL)
+
+
+@pytest.mark.parametrize("text", BLOCKING_POPS)
+def test_a_new_pop_waits_while_too_many_are_kept(cluster, worker, at_the_limit, text):
+    kept, waiting = held_keys(cluster), cluster.connect(JOBS)
+    send(waiting, text)
+    cluster.advance(KEEP_SECONDS / 2)
+    assert held_keys(cluster) == kept
+    assert not has_reply(waiting)
+
+    worker.close()
+
+    assert waiting.read().startswith((b"*2", b"*3"))
+
+
+@pytest.mark.parametrize("text", BLOCKING_MOVES + PLAIN_POPS)
+def test_the_limit_does_not_delay_pops_that_are_not_kept(cluster, at_the_limit, text):
+    assert not run(cluster.connect(JOBS), text)[0].startswith(b"-")
+    assert run(cluster.wire, "RPUSH tokens 1; BLPOP tokens 0")[1] == command("tokens", 1)
+
+
+def test_a_worker_that_pops_again_makes_room_for_itself(worker, at_the_limit):
+    assert worker.ask("BLPOP", "list", 0) == command("list", 1)
+
+
+def test_a_blocked_pop_times_out_at_the_limit(cluster, at_the_limit):
+    waiting = cluster.connect(JOBS)
+    send(waiting, f"BLPOP later {KEEP_SECONDS / 4}")
+    cluster.settle()
+    run(cluster.connect(JOBS), "RPUSH later 1")
+
+    cluster.advance(KEEP_SECONDS / 2)
+
+    assert waiting.read() == b"*-1\r\n"
+    assert waiting.ask("LLEN", "later") == b":1\r\n"
+
+
+def test_a_pop_that_waits_at_the_limit_does_not_delay_a_stop(cluster, at_the_limit):
+    waiting = cluster.connect(JOBS)
+    send(waiting, "BLPOP list 0")
+    cluster.settle()
+
+    cluster.gateway.stop()
+
+    assert waiting.is_closed()
+    assert sorted(cluster.names) == ["list", "sorted"]
 
 
 def test_an_acknowledgement_shares_the_request_of_the_next_pop(cluster, monkeypatch):

@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import ExitStack, aclosing
 from datetime import timedelta
 from functools import partial
 from uuid import uuid4
@@ -18,6 +18,7 @@ from dramatiq.results.backends import RedisBackend
 from huey import PriorityRedisHuey, RedisHuey
 from taskiq_redis import RedisStreamBroker
 
+from raftcache.gateway.redis.blocking import unacknowledged
 from tests.support.lua import needs_lua
 from tests.support.nodes import Nodes, write_settings
 from tests.support.redis_gateway import RedisGateway
@@ -112,6 +113,20 @@ def test_a_worker_records_a_job_whose_unacknowledged_pop_has_used_up_the_reserve
         _, job = worker.brpop("queue")
 
         assert worker.hset("unacked", "tag", job)
+
+
+def test_workers_record_more_popped_jobs_than_fit_into_the_reserve(connect, monkeypatch):
+    """The pops wait for the records, so the records must not wait for the memory of the pops."""
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", 10_000)
+    with connect() as client:
+        client.delete("queue")
+    fill(connect, lambda client: client.lpush("large", 4 * JOB))
+    with ExitStack() as stack:
+        workers = [stack.enter_context(connect()) for _ in range(40)]
+        jobs = [worker.brpop("large")[1] for worker in workers]
+
+        for tag, (worker, job) in enumerate(zip(workers, jobs, strict=True)):
+            assert worker.hset("unacked", str(tag), job)
 
 
 def test_results_leave_room_for_the_registration_of_a_new_worker(connect):

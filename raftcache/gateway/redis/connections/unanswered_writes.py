@@ -1,0 +1,122 @@
+"""Tracks the job writes of one connection from their arrival until they are answered or dropped.
+
+The pops of all connections wait for these writes (:mod:`..blocking.kept_pops`). Input that is not
+parsed yet counts as a write if it waits for an earlier command. Input behind a blocked pop or a
+withheld command does not: its client can't expect a reply soon, so it is not recording a job.
+
+Every command passes through this class, so it only notes times, and examines the commands when a
+pop is released or a command fails. It knows the first and the last arrival of the unanswered input,
+and not the arrival of each command.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from raftcache.gateway.redis.blocking.kept_pops import Arrivals
+from raftcache.gateway.redis.commands.pops import POPS
+from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.execution.pipeline import Pipeline
+from raftcache.gateway.redis.execution.state import ClientState
+
+_SCRIPTS: Final = frozenset({"eval", "evalsha"})
+WRITES: Final = _SCRIPTS | {
+    row.name
+    for row in COMMANDS.values()
+    if row.writes and row.name not in POPS and "pubsub" not in row.flags
+}
+"""The commands that can record a job. A pop takes another job, and a message is not stored."""
+ENQUEUES: Final = _SCRIPTS | {"lpush", "rpush", "lpushx", "rpushx", "zadd", "xadd"}
+"""The commands with which producers send jobs."""
+
+
+class UnansweredWrites:
+    """The unanswered job writes of a connection.
+
+    ``has_input`` returns whether the parser has any input, and ``has_queued_input`` whether that
+    input waits for the gateway.
+    """
+
+    def __init__(
+        self,
+        client: ClientState,
+        pipeline: Pipeline,
+        has_input: Callable[[], bool],
+        has_queued_input: Callable[[], bool],
+    ) -> None:
+        self.first_arrival = 0.0
+        """No unanswered input has arrived earlier. The connection sets it when it was idle."""
+        self.received_bytes = 0
+        """The length of all input that the parser has got."""
+        self._client = client
+        self._caller = client.link.caller
+        self._kept_pops = client.gateway.waiters.kept_pops
+        self._pipeline = pipeline
+        self._has_input = has_input
+        self._has_queued_input = has_queued_input
+        self._checkpoint = (0, 0.0)
+        """An earlier value of ``received_bytes``, and when the last of these bytes arrived."""
+        self._is_closed = False
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether the connection can have no unanswered write until more input arrives."""
+        return not (self._has_input() or self._has_begun_writes)
+
+    def unanswered(self) -> Arrivals | None:
+        """Return when the unanswered job writes have arrived; None if there is no such write."""
+        return self._arrivals if self._has_begun_writes or self._has_queued_writes else None
+
+    def on_answered(self, buffered_bytes: int) -> None:
+        """Note that all input is answered, except for at most ``buffered_bytes`` in the parser.
+
+        A client that always sends ahead is never idle, and would otherwise hold back all pops.
+        """
+        offset, arrival = self._checkpoint
+        if self.received_bytes - buffered_bytes >= offset:
+            self.first_arrival = max(self.first_arrival, arrival)
+            self._checkpoint = (self.received_bytes, self._caller.sent_at)
+
+    def on_failed(self) -> None:
+        """Note that the gateway has stopped waiting for the outcome of the running commands."""
+        if self._has_begun_writes:
+            self._report_dropped()
+
+    def on_closed(self) -> None:
+        """Note that no further command begins. The running commands may still succeed."""
+        if not self._is_closed and self._has_queued_writes:
+            self._report_dropped()
+        self._is_closed = True
+        if not self._pipeline.is_waiting:
+            self.on_failed()  # The commands that are left will never run.
+            self._kept_pops.writers.discard(self)
+
+    @property
+    def _arrivals(self) -> Arrivals:
+        return Arrivals(self.first_arrival, self._caller.sent_at)
+
+    @property
+    def _has_begun_writes(self) -> bool:
+        return self._may_record and self._client.meter.has_begun(WRITES)
+
+    @property
+    def _has_queued_writes(self) -> bool:
+        client = self._client
+        is_listening = client.link in client.gateway.waiters.roles or client.subscriber.count
+        return self._may_record and not is_listening and self._has_queued_input()
+
+    @property
+    def _may_record(self) -> bool:
+        """Whether the commands are in a job database, and are not withheld."""
+        withheld = self._client.gateway.backend.drain.withheld_clients
+        return bool(self._pipeline.callers) and self._client.id not in withheld
+
+    def _report_dropped(self) -> None:
+        """Requeue the jobs that the dropped writes may have recorded.
+
+        A producer that has timed out must not repeat the jobs of all workers. But a library that
+        the gateway doesn't know may record its jobs with the commands of a producer, so a stop,
+        which drops writes only if the cluster has a problem, makes no such exception.
+        """
+        is_producer = not self._caller.worker.is_working and self._client.meter.has_begun(ENQUEUES)
+        if self._kept_pops.is_stopping or not is_producer:
+            self._kept_pops.on_dropped(self._arrivals)

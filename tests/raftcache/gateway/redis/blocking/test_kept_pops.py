@@ -1,0 +1,391 @@
+"""A pop is acknowledged only after the writes that may record its job, and requeued without them.
+
+A write is made to wait by refusing it for lack of memory, or by an outage. Other writes then pass
+it, as the acknowledgement could.
+"""
+
+import socket
+
+import pytest
+
+from raftcache.common.system.tcp_keepalive import reset_on_close
+from raftcache.gateway.redis.blocking import unacknowledged
+from raftcache.gateway.redis.connections import receipts
+from raftcache.operations import HELD_PREFIX
+from tests.support.fake_node import refusal
+from tests.support.lua import needs_lua
+from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, mentions, read, run, send
+from tests.support.redis_gateway import command
+from tests.support.waiting import wait_until
+
+KEEP_SECONDS = 10
+"""Less than the time limit of a command, so that no request times out with a kept pop."""
+SCRIPT = """EVAL "redis.call('HSET', KEYS[1], 'job', 1)" 1 taken"""
+RECORDS = [
+    pytest.param("SET taken 1", id="command"),
+    pytest.param("MULTI; ZADD unacked_index 1 tag; HSET taken tag 1; EXEC", id="transaction"),
+    pytest.param("RPUSH taken" + " 1" * 2_000, id="long command"),
+    pytest.param(
+        "MULTI; " + "RPUSH taken 1; " * 10_100 + "EXEC", id="large", marks=pytest.mark.slow
+    ),
+    pytest.param("GET other; SET taken 1; GET other", id="pipeline"),
+    pytest.param(SCRIPT, id="script", marks=needs_lua),
+]
+ENQUEUES = [
+    "LPUSH sent job",
+    "RPUSH sent job",
+    "ZADD sent 1 job",
+    "XADD sent * job 1",
+    "MULTI; SADD queues sent; HSET job:1 data 1; LPUSH sent job; EXEC",
+    "; ".join(["LPUSH sent job"] * 3_000),
+    pytest.param("""EVAL "redis.call('LPUSH', KEYS[1], 'job')" 1 sent""", marks=needs_lua),
+]
+
+
+@pytest.fixture(autouse=True)
+def _only_the_test_releases_pops(monkeypatch):
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", 10_000)
+
+
+@pytest.fixture
+def recorder(cluster):
+    """Return a second connection of a worker."""
+    wire = cluster.connect(JOBS)
+    run(wire, "LPOP none")
+    return wire
+
+
+def take_job(cluster, queue="jobs"):
+    wire = cluster.connect(JOBS)
+    assert run(wire, f"RPUSH {queue} 1; BLPOP {queue} 0")[-1] == command(queue, 1)
+    return wire
+
+
+def count_kept(cluster):
+    return sum(key.startswith(HELD_PREFIX) for key in cluster.store.values)
+
+
+def count_kept_after_checks(cluster):
+    """Let the gateway check its released pops, and send any acknowledgement."""
+    for _ in range(3):
+        cluster.advance(0.1)
+    return count_kept(cluster)
+
+
+def start_waiting(cluster, wire, text="SET taken 1"):
+    """Send a worker's write that waits for memory; return the number of its commands."""
+
+    def is_record(request):
+        return is_write(request) and mentions("taken")(request)
+
+    cluster.forget_requests()
+    cluster.answer(is_record, refusal("over_quota", "no", has_job_reserve=True))
+    count = send(wire, text)
+    cluster.await_answered(is_record)
+    return count
+
+
+def begin_outage(cluster):
+    """Lose the majority, and let the gateway notice that. New job commands are not sent then."""
+    cluster.lose_majority()
+    send(cluster.connect(JOBS), "GET any")
+    cluster.pass_deadlines(2)
+
+
+def give_up(cluster, wire, *, resets=False):
+    cluster.settle()
+    if resets:
+        reset_on_close(wire.socket)
+    wire.close()
+    cluster.advance(1)
+
+
+def await_outcome(cluster):
+    """Wait until no pop is kept, and return whether the job was requeued."""
+    wait_until(lambda: not count_kept(cluster), "the pop is acknowledged or requeued")
+    return "jobs" in cluster.names
+
+
+@pytest.mark.parametrize("record", RECORDS)
+@pytest.mark.parametrize("release", ["timer", "close", "reset", "quit"])
+def test_a_pop_is_acknowledged_after_its_record(cluster, recorder, monkeypatch, record, release):
+    if release == "timer":
+        monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", KEEP_SECONDS)
+    worker = take_job(cluster)
+    count = start_waiting(cluster, recorder, record)
+    if release == "timer":
+        cluster.advance(KEEP_SECONDS)
+    elif release == "quit":
+        assert worker.ask("QUIT") == OK
+    else:
+        give_up(cluster, worker, resets=release == "reset")
+    assert count_kept_after_checks(cluster) == 1
+
+    cluster.recover()
+
+    assert not read(recorder, count)[-1].startswith(b"-")
+    assert not await_outcome(cluster)
+
+
+@pytest.mark.parametrize("record", RECORDS)
+@pytest.mark.parametrize("end", ["close", "reset", "stop"])
+@pytest.mark.parametrize("is_released", [False, True])
+def test_a_job_is_requeued_if_its_record_is_dropped(cluster, recorder, record, end, is_released):
+    worker = take_job(cluster)
+    start_waiting(cluster, recorder, record)
+    if is_released:
+        give_up(cluster, worker)
+
+    if end == "stop":
+        cluster.gateway.stop()
+    else:
+        give_up(cluster, recorder, resets=end == "reset")
+
+    assert await_outcome(cluster)
+    assert "taken" not in cluster.names
+
+
+def test_a_job_is_requeued_if_its_record_times_out_without_an_outage(cluster, recorder):
+    take_job(cluster)
+    cluster.delay(mentions("taken"))
+    send(recorder, "SET taken 1")
+
+    assert cluster.advance_until_reply(recorder).startswith(b"-UNCERTAIN")
+    cluster.recover()
+
+    assert await_outcome(cluster)
+
+
+def test_the_next_pop_acknowledges_a_pop_that_waits_for_a_write(cluster, recorder, monkeypatch):
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", KEEP_SECONDS)
+    worker = take_job(cluster)
+    start_waiting(cluster, recorder)
+    cluster.advance(KEEP_SECONDS)
+
+    send(worker, "BLPOP jobs 0")
+
+    assert not await_outcome(cluster)
+
+
+def test_a_write_from_before_the_delivery_neither_delays_nor_requeues(cluster, recorder):
+    start_waiting(cluster, recorder)
+    take_job(cluster).close()
+    assert not await_outcome(cluster)
+    worker = take_job(cluster)
+
+    give_up(cluster, recorder)
+    worker.close()
+
+    assert not await_outcome(cluster)
+
+
+@pytest.mark.parametrize("is_dropped", [False, True])
+def test_a_write_from_after_the_release_neither_delays_nor_requeues(cluster, recorder, is_dropped):
+    later = cluster.connect(JOBS)
+    run(later, "LPOP none")
+    worker = take_job(cluster)
+    start_waiting(cluster, recorder, "SET taken early")
+    give_up(cluster, worker)
+    start_waiting(cluster, later, "SET taken late")
+    if is_dropped:
+        give_up(cluster, later)
+
+    full = refusal("over_quota", "no", has_job_reserve=True)
+    cluster.answer(lambda request: "b'late'" in repr(request), full)
+
+    assert not await_outcome(cluster)
+
+
+@pytest.mark.parametrize("resets", [False, True])
+def test_a_record_behind_an_older_write_counts(cluster, recorder, resets):
+    start_waiting(cluster, recorder)
+    worker = take_job(cluster)
+    send(recorder, "HSET records job 1")
+    cluster.settle()
+    give_up(cluster, worker)
+    assert count_kept_after_checks(cluster) == 1
+
+    give_up(cluster, recorder, resets=resets)
+
+    assert await_outcome(cluster)
+
+
+def test_a_client_that_always_sends_ahead_holds_back_no_pop(cluster, recorder):
+    """Its input always ends within a command, so its connection is never idle."""
+    ahead, write = cluster.connect(JOBS), command("SET", "ahead", "first")
+    run(ahead, "LPOP none")
+    worker = take_job(cluster)
+    ahead.send(write[:5])
+    start_waiting(cluster, recorder)
+    give_up(cluster, worker)
+    for _ in range(50):
+        ahead.send(write[5:] + write[:5])
+        assert ahead.read() == OK
+    full = refusal("over_quota", "no", has_job_reserve=True)
+    cluster.answer(lambda request: "b'later'" in repr(request) or mentions("taken")(request), full)
+    ahead.send(write[5:].replace(b"first", b"later"))
+    cluster.settle()
+
+    cluster.answer(lambda request: "b'later'" in repr(request), full)
+
+    assert not await_outcome(cluster)
+    assert not has_reply(ahead)
+
+
+def test_a_record_counts_if_the_gateway_has_stalled_before_reading_it(
+    cluster, recorder, monkeypatch
+):
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", KEEP_SECONDS)
+    take_job(cluster)
+    cluster.answer(mentions("taken"), refusal("over_quota", "no", has_job_reserve=True))
+    loop = cluster.gateway._loop
+    poll = loop._selector.select
+
+    def stall(_timeout):
+        """A poll whose timeout passes while the process is stopped reports no event."""
+        loop._selector.select = poll
+        cluster._skip(KEEP_SECONDS, lambda: send(recorder, "SET taken 1"))
+        return []
+
+    cluster.settle()
+    loop.call_soon_threadsafe(setattr, loop._selector, "select", stall)
+    cluster.await_answered(mentions("taken"))
+
+    assert count_kept_after_checks(cluster) == 1
+
+
+@pytest.mark.parametrize("is_dropped", [False, True])
+def test_a_record_counts_before_the_gateway_knows_of_the_delivery(
+    cluster, recorder, monkeypatch, is_dropped
+):
+    with monkeypatch.context() as patches:
+        patches.setattr(receipts, "unsent_bytes", lambda _transport: 1)
+        worker = take_job(cluster)
+        start_waiting(cluster, recorder)
+        if is_dropped:
+            give_up(cluster, recorder)
+    assert worker.ask("ECHO", "a") == b"$1\r\na\r\n"
+
+    give_up(cluster, worker)
+
+    assert await_outcome(cluster) if is_dropped else count_kept_after_checks(cluster) == 1
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "BLPOP none 0",
+        "BLMOVE none other LEFT LEFT 0; SET behind 1",
+        "XREAD BLOCK 0 STREAMS none $; SET behind 1",
+        "SUBSCRIBE news",
+        "MULTI; SET queued 1",
+    ],
+)
+@pytest.mark.parametrize("stops", [False, True])
+def test_a_client_that_waits_for_others_neither_delays_nor_requeues(cluster, recorder, text, stops):
+    worker = take_job(cluster)
+    send(recorder, text)
+    cluster.settle()
+
+    (cluster.gateway.stop if stops else worker.close)()
+
+    assert not await_outcome(cluster)
+
+
+def test_an_incomplete_command_neither_delays_nor_requeues(cluster, recorder):
+    take_job(cluster)
+    recorder.send(command("SET", "incomplete", 1)[:-3])
+    cluster.settle()
+
+    cluster.gateway.stop()
+
+    assert not await_outcome(cluster)
+
+
+def test_a_write_to_a_cache_database_does_not_delay(cluster):
+    worker = take_job(cluster)
+    cluster.delay(mentions("cached"))
+    send(cluster.wire, "GETSET cached 1")  # It has a request of its own.
+    cluster.await_delayed()
+
+    worker.close()
+
+    assert not await_outcome(cluster)
+    assert not has_reply(cluster.wire)
+
+
+@pytest.mark.parametrize("text", ENQUEUES, ids=lambda text: text[:24])
+@pytest.mark.parametrize("resets", [False, True])
+def test_a_producer_that_times_out_repeats_no_job(cluster, text, resets):
+    worker, producer = take_job(cluster), cluster.connect(JOBS)
+    begin_outage(cluster)
+    send(producer, text)
+
+    give_up(cluster, producer, resets=resets)
+    worker.close()
+    cluster.recover()
+
+    assert not await_outcome(cluster)
+    assert "sent" not in cluster.names
+
+
+@pytest.mark.parametrize(
+    ("text", "is_requeued"),
+    [
+        ("GET result", False),
+        ("MULTI; LLEN jobs; EXEC", False),
+        ("PING", False),
+        ("LPOP other", False),
+        ("PUBLISH events 1", False),
+        ("HSET taken job 1", True),
+        ("ZADD taken 1 job", True),
+    ],
+)
+def test_only_a_write_of_a_worker_that_times_out_repeats_a_job(
+    cluster, recorder, text, is_requeued
+):
+    worker = take_job(cluster)
+    begin_outage(cluster)
+    send(recorder, text)
+
+    give_up(cluster, recorder)
+    worker.close()
+    cluster.recover()
+
+    assert await_outcome(cluster) == is_requeued
+
+
+def test_an_unknown_client_may_record_a_job(cluster):
+    take_job(cluster)
+    unknown = cluster.connect(JOBS)
+    begin_outage(cluster)
+    send(unknown, "HSET taken job 1")
+
+    give_up(cluster, unknown)
+    cluster.recover()
+
+    assert await_outcome(cluster)
+
+
+def test_a_client_that_closes_right_after_its_write_repeats_no_job(cluster, recorder):
+    worker = take_job(cluster)
+    cluster.delay(mentions("taken"))
+    send(recorder, "SET taken 1; SET second 1")
+    cluster.await_delayed()
+    give_up(cluster, recorder, resets=True)
+    worker.socket.shutdown(socket.SHUT_WR)
+
+    cluster.recover()
+
+    assert not await_outcome(cluster)
+    assert "taken" in cluster.names
+
+
+def test_an_acknowledgement_needs_no_read(cluster, monkeypatch):
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", KEEP_SECONDS)
+    take_job(cluster)
+    cluster.delay(lambda request: request["op"] == "range")
+
+    cluster.advance(KEEP_SECONDS)
+
+    assert not await_outcome(cluster)
