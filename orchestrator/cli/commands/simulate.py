@@ -16,7 +16,11 @@ from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_OK, UsageError
 from ...verification.chaos.reporting.results import create_runs, runs_beside
 from ...verification.simulation.aliases import alias_of, name_of, renamed
-from ...verification.simulation.nemesis.all_faults import KINDS
+from ...verification.simulation.gateways.aims import AIMS
+from ...verification.simulation.gateways.faults import GATEWAY_FAULTS
+from ...verification.simulation.gateways.job_clients import MODELS
+from ...verification.simulation.gateways.job_verdict import ALLOWED
+from ...verification.simulation.nemesis.all_faults import ALL_KINDS
 from ...verification.simulation.nemesis.crash_points import POINTS
 from ...verification.simulation.parallel import Lost, Tally, run_seeds
 from ...verification.simulation.profile import CALM, Profile
@@ -97,8 +101,9 @@ def run_simulate(call: CommandCall) -> int:
     finite disk). These profiles choose what clients use: sessions, watch, admin_writes (compactions
     and reports of backups), edits (appends, copies, groups and WATCH tokens), jobs (a work queue),
     collections (with tiny pages), consumer_groups, scripts (write barriers and flushes), and
-    transactions (large transactions). Exit codes: 0 all guarantees held; 1 a guarantee was
-    violated; 64 usage; 130 interrupted.
+    transactions (large transactions). The profile gateways adds the real Redis gateway, with cache
+    clients and job workers, and counts the losses and repeats of jobs that the manual allows. Exit
+    codes: 0 all guarantees held; 1 a guarantee was violated; 64 usage; 130 interrupted.
 
     Examples:
         bin/cluster simulate                     # one minute on all cores
@@ -135,7 +140,9 @@ def _options(call: CommandCall) -> RunOptions:
         options = RunOptions(
             profile=given.profile, changes=changes, salt=given.salt, verbose=given.trace
         )
-        _check_names(options.world(given.seed or 1))
+        world = options.world(given.seed or 1)
+        _check_names(world)
+        _check_gateways(world)
     except msgspec.MsgspecError as error:
         raise UsageError(
             f"--with: {error}",
@@ -146,7 +153,9 @@ def _options(call: CommandCall) -> RunOptions:
 
 def _check_names(world: Profile) -> None:
     for what, given, known in (
-        ("fault", world.faults, KINDS),
+        ("fault", world.faults + world.aim_effects, ALL_KINDS),
+        ("aim", world.aims, AIMS),
+        ("worker", world.workers, MODELS),
         ("point", world.points, POINTS),
         ("operation", world.mix, PLAIN_KEYS),
         ("operation", world.deeds, SESSION_KEYS),
@@ -154,6 +163,21 @@ def _check_names(world: Profile) -> None:
         for name in given:
             if name not in known:
                 raise UsageError(f"no {what} '{name[:60]}'", hint=f"one of: {'; '.join(known)}")
+
+
+def _check_gateways(world: Profile) -> None:
+    """Refuse settings that would have no effect without gateways, or fail every run with them."""
+    has_faults = not GATEWAY_FAULTS.keys().isdisjoint(world.faults)
+    if not world.gateways and (has_faults or world.workers or world.aims or world.cache_clients):
+        raise UsageError(
+            "--with: workers, cache clients, aims and faults of gateways need a gateway",
+            hint='use --profile gateways, with "gateways" 1 or 2',
+        )
+    if world.gateways and (world.narrow or world.eviction.startswith("allkeys")):
+        raise UsageError(
+            "--with: gateways need the shipped limits, and their history allows no evictions",
+            hint='use "narrow": false and "eviction": "none"',
+        )
 
 
 def _one(call: CommandCall, seed: int, options: RunOptions) -> int:
@@ -177,6 +201,7 @@ def _one(call: CommandCall, seed: int, options: RunOptions) -> int:
     )
     _say_counts(console, "faults", outcome.faults)
     _say_counts(console, "points", outcome.points)
+    _say_allowed(console, outcome.counts)
     console.say(f"picture: {from_here(picture)}")
     found = None if outcome.ok else _report_failure(call, outcome, options)
     console.say(console.paint("all guarantees were kept" if outcome.ok else "FAILED", "bold"))
@@ -348,12 +373,23 @@ def _say_counts(console: Console, what: str, counts: dict[str, int]) -> None:
     console.say(f"{what}: {told or 'none'}")
 
 
+def _say_allowed(console: Console, counts: dict[str, int]) -> None:
+    """Print how many jobs were lost, repeated or delayed for each cause that allows it."""
+    if "jobs" in counts:
+        allowed = {name: count for name, count in counts.items() if name.startswith(ALLOWED)}
+        console.say(f"jobs: {counts['jobs']:,}{'' if allowed else ', none lost or repeated'}")
+        for name, count in sorted(allowed.items()):
+            console.say(f"  {count:>9,}  {name}")
+
+
 def _say_tally(console: Console, tally: Tally, options: RunOptions) -> None:
     _say_counts(console, "faults", tally.faults)
     if tally.points:
-        console.say(f"points, {len(tally.points)} of {len(POINTS)}:")
+        known = [name for table in (POINTS, AIMS) if tally.points.keys() & table for name in table]
+        console.say(f"points, {len(tally.points)} of {len(known)}:")
         for name, count in sorted(tally.points.items(), key=lambda item: -item[1]):
             console.say(f"  {count:>9,}  {name}")
+    _say_allowed(console, tally.counts)
     missing = sorted(set(POINTS) - set(tally.points))
     if missing and tally.seeds >= ENOUGH_SEEDS and options.profile == "swarm":
         console.say(f"never reached: {'; '.join(missing)}")

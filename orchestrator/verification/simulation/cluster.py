@@ -8,7 +8,7 @@ and ``run_until``.
 from collections import Counter
 from collections.abc import Callable
 from random import Random
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 
@@ -36,6 +36,16 @@ RECONNECTS = 3
 """How often a node checks a lost connection."""
 
 
+class Connection(Protocol):
+    """A lasting connection of a gateway to a node."""
+
+    def on_reply(self, reply: bytes) -> None:
+        """Called with each reply of the node."""
+
+    def on_exit(self, process: Process) -> None:
+        """Called when the process of any node has ended."""
+
+
 class SimulatedCluster:
     """A simulated cluster.
 
@@ -56,6 +66,8 @@ class SimulatedCluster:
         )
         self.network.on_cuts = self._keep_cuts
         self.calls: dict[int, SimulatedCall] = {}
+        self.connections: dict[bytes, Connection] = {}
+        """The connections of gateways, by their routing ids."""
         self.published: Counter[tuple[str, str]] = Counter()
         """How many events of each kind each node has published."""
         self.events: list[dict[str, Any]] | None = None
@@ -365,6 +377,10 @@ class SimulatedCluster:
 
     def send_to_client(self, name: str, socket: int, envelope: list[bytes], reply: bytes) -> None:
         """Send a reply to the client with the routing id in the envelope."""
+        if (connection := self.connections.get(envelope[0])) is not None:
+            self.checks.on_reply(self.process(name), decode_reply(reply), None)
+            connection.on_reply(reply)
+            return
         call = self.calls[call_number(envelope)]
         assert (call.node, call.socket) == (name, socket), "a reply leaves where the request came"
         assert envelope == call.frames[: len(envelope)], "the envelope comes back as it was"
@@ -392,6 +408,8 @@ class SimulatedCluster:
         host.died_us = self.scheduler.now_us
         self.checks.on_death(process)
         host.disk.kill_process()
+        for connection in self.connections.values():
+            connection.on_exit(process)
         self.note(f"{process.name} is gone: exit {process.exit_code}")
         self._keep_process(process.name, "ended")
         if process.crashes_host and process.exit_code is None:

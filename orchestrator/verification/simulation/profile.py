@@ -1,5 +1,7 @@
 """The settings of one simulated run; by default nothing fails."""
 
+from typing import Annotated
+
 import msgspec
 
 from raftcache.node.snapshots.setup import SnapshotSizes
@@ -9,6 +11,8 @@ from raftcache.settings import DEFAULTS, Durability, Eviction, Limits, ReadLease
 from raftcache.sizing import Sizing
 
 NO_LIMIT_BYTES = 512 * 1024 * 1024
+JOB_DATABASE = 15
+JOB_DATABASE_PREFIX = f"redis/{JOB_DATABASE}/"
 
 
 class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -147,6 +151,17 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     mix: tuple[str, ...] = ("set", "set", "get", "get", "incr", "cas")
     """The operations of the other clients, repeated by frequency; see ``requests.PLAIN_KEYS``."""
 
+    gateways: Annotated[int, msgspec.Meta(ge=0, le=2)] = 0
+    """How many Redis gateways run in front of the nodes. The next fields need at least one."""
+    cache_clients: int = 0
+    """How many Redis clients use a cache database."""
+    workers: tuple[str, ...] = ()
+    """The model of each worker; see ``gateways.job_clients``. Each model has one producer."""
+    aims: tuple[str, ...] = ()
+    """The moments of gateways at which a fault is forced; see ``gateways.aims``."""
+    aim_effects: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)] = ("kill_gateway",)
+    """The kinds of these faults; drawn each time."""
+
     def options(self) -> RaftOptions:
         """Return Raft's options."""
         return RaftOptions(
@@ -165,6 +180,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
             cache_bytes=self.cache_bytes,
             eviction=self.eviction,
             history_bytes=self.history_bytes,
+            never_evict=(JOB_DATABASE_PREFIX,) if self.gateways else (),
         )
 
     def sizing(self) -> Sizing:

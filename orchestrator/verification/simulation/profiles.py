@@ -12,6 +12,9 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from .aliases import alias_of, name_of
+from .gateways.aims import AIMS
+from .gateways.faults import GATEWAY_FAULTS
+from .gateways.job_clients import MODELS
 from .nemesis.all_faults import (
     ADMIN_WRITES,
     COMPANIONS,
@@ -279,6 +282,52 @@ draw_bounded = _variant(
 """A full cache on a finite disk, whose clients write faster than snapshots are written."""
 
 
+_BEHIND_GATEWAYS: Final = (
+    *("kill", "power", "stop", "pause", "kill_all", "isolate", "split", "drop_outgoing"),
+    *("unreliable_network", "hang_disk", "fill_disk", "fail_sync", "transfer", "snapshot"),
+)
+"""The faults of single nodes and links in runs with gateways."""
+
+
+def draw_gateways(random: Random) -> Profile:
+    """Draw a profile with Redis gateways, and a few kinds of faults that last for seconds."""
+    kinds = (
+        *random.sample(tuple(GATEWAY_FAULTS), random.choice((1, 2, 2, 4))),
+        *random.sample(_BEHIND_GATEWAYS, random.choice((0, 0, 1, 3))),
+        *random.choice(((), ("stop_gateway",), ("stop_in_outage",), ("slow_replies",))),
+    )
+    aims = random.sample(tuple(AIMS), random.choice((0, 1, 2)))
+    aims += random.choice(([], ["record.before_send"]))
+    others = random.choices(tuple(MODELS), k=random.choice((1, 3, 5)))
+    # Large jobs fill the memory by themselves, and a few of them exceed the workers' reserve.
+    value_bytes = random.choice((*(0,) * 8, 8_000, 30_000))
+    return Profile(
+        gateways=random.choice((1, 1, 2)),
+        cache_clients=random.choice((0, 2, 3)),
+        workers=(*("record",) * random.choice((1, 2, 4)), *others),
+        clients=0,
+        think_us=random.choice(((0, 300_000), (0, 1_500_000))),
+        faults=kinds,
+        fault_pause_us=random.choice(((500_000, 4_000_000), (3_000_000, 12_000_000))),
+        away_us=random.choice(((10_000, 800_000), (500_000, 6_000_000))),
+        aims=tuple(dict.fromkeys(aims)),
+        aim_effects=kinds,
+        events=20_000,
+        faulty_ms=random.choice((10_000, 20_000, 40_000)),
+        # The deadlines of gateways are seconds, so most of a run would be the nodes' ticks.
+        tick_ms=50,
+        heartbeat_ticks=2,
+        election_ticks_min=6,
+        election_ticks_max=12,
+        detect=random.choice((0, 1000, 1000)),
+        disk_us=random.choice(((100, 2_000), (1_000, 30_000))),
+        read_lease=random.choice(("never", "always")),
+        cache_bytes=100_000 if value_bytes or "fill_memory" in kinds else CALM.cache_bytes,
+        value_bytes=value_bytes,
+        eviction="none",
+    )
+
+
 def _with_learners(base: str, kinds: tuple[str, ...], **fields: Any) -> Draw:
     """Draw from the group ``base``, add permanent learners, and make these faults frequent."""
     return _variant(
@@ -444,6 +493,7 @@ PROFILES: Final[dict[str, Draw]] = {
     ),
     "overload": draw_overload,
     "bounded": draw_bounded,
+    "gateways": draw_gateways,
     **{group: _of_group(group) for group in GROUPS},
     "no_faults": lambda _: Profile(),
 }

@@ -58,12 +58,16 @@ class Shrunk:
         events = self.outcome.profile.events
         self._try_first("events", [events // 8, events // 4, events // 2])
         self._drop("points")
+        self._drop("aims")
         self._drop("strikes")
         if not self.outcome.strikes:
             self._try({"faults": []})
         for change in _UNIMPORTANT:
             self._try(change)
         self._try_first("clients", [1, 2, 4])
+        self._try_first("cache_clients", [0, 1])
+        self._try_first("gateways", [1])
+        self._drop("workers")
         self._try_first("learners", [0, 1])
         self._try_first("nodes", [1, 2, 3, 4])
         for operation in sorted(set(self.outcome.profile.mix)):
@@ -83,7 +87,7 @@ class Shrunk:
                 return
 
     def _drop(self, name: str) -> None:
-        """Leave out all crash points or injected faults, then halves, then single ones."""
+        """Leave out all crash points, aims, faults or workers, then halves, then single ones."""
 
         def present() -> list[Any]:
             if name == "strikes":

@@ -147,12 +147,14 @@ def _deliver(stream: StreamDraft, group: ModelGroup, action: a.Deliver) -> Resul
         available = [each for each in group.ids_of(action.consumer) if each > action.after]
         group.consumers.setdefault(action.consumer, stream.now_ms)
     ids = available[: action.limit]
-    for entry_id in ids:
-        group.consumers[action.consumer] = stream.now_ms
+    consumers = [action.consumer, *action.others]
+    for position, entry_id in enumerate(ids):
+        consumer = consumers[position * len(consumers) // (action.limit or len(ids))]
+        group.consumers[consumer] = stream.now_ms
         if action.after is None:
             _advance(stream, group, entry_id)
             if not action.no_ack:
-                group.pending[entry_id] = ModelPending(action.consumer, stream.now_ms, 1)
+                group.pending[entry_id] = ModelPending(consumer, stream.now_ms, 1)
         elif entry_id in stream.entries:
             deliveries = group.pending[entry_id].deliveries + 1
             group.pending[entry_id] = ModelPending(action.consumer, stream.now_ms, deliveries)

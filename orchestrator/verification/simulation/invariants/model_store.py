@@ -781,6 +781,9 @@ class ModelStore:
             return _SIGNS[compare.sign](record is not None, compare.to)
         if record is None:
             return compare.field != "value" and _SIGNS[compare.sign](0, compare.to)
+        if compare.field == "size":
+            assert isinstance(record.value, bytes), "the model knows only the size of strings"
+            return _SIGNS[compare.sign](len(record.value), compare.to)
         found = getattr(record, compare.field)
         return not isinstance(found, ModelCollection) and _SIGNS[compare.sign](found, compare.to)
 

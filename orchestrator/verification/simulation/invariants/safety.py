@@ -135,16 +135,16 @@ class Checks:
                 case _:
                     pass
 
-    def on_reply(self, source: Process, reply: dict[str, Any], call: SimulatedCall) -> None:
+    def on_reply(self, source: Process, reply: dict[str, Any], call: SimulatedCall | None) -> None:
         """Check that no read is stale, and that a node's reported state never goes back.
 
         All that was applied anywhere when the read arrived was committed, and the read index is
-        requested after that (thesis §6.4).
+        requested after that (thesis §6.4). The requests of gateways have no ``call``.
         """
         if not self.enabled:
             return
         self._messages.on_reply(source, reply)
-        if call.is_fresh_read and reply["ok"]:
+        if call is not None and call.is_fresh_read and reply["ok"]:
             is_fresh = reply["store_rev"] >= call.floor_rev
             assert is_fresh, f"a stale read: revision {call.floor_rev} was applied before: {reply}"
         if reply["node"] != source.name:

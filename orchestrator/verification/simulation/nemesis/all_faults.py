@@ -3,6 +3,7 @@
 from functools import partial
 from typing import Final
 
+from ..gateways.faults import GATEWAY_FAULTS
 from ..world.network import isolated
 from . import disk_faults as disk
 from . import leader_faults as leader
@@ -93,11 +94,13 @@ LEARNER_FAULTS: Final = {
 GENERAL: Final = {name: kind for group in GROUPS.values() for name, kind in group.items()}
 """The kinds that are drawn with and without read leases."""
 KINDS: Final = {**GENERAL, **LEASE_FAULTS, **ADMIN_WRITES, **TIME_FAULTS, **LEARNER_FAULTS}
+"""The kinds that need no gateway."""
+ALL_KINDS: Final = {**KINDS, **GATEWAY_FAULTS}
 COMPANIONS: Final = {"restore_old_directory": ("lose_state", "lose_state")}
 """Other faults that some kinds need to have an effect."""
 
 
 def label_of(action: str, target: str = "") -> str:
     """Return a fault, or the effect at a crash point, in words."""
-    label = "crash {}" if action == "crash" else KINDS[action].label
-    return label.format(target or "a node")
+    label = "crash {}" if action == "crash" else ALL_KINDS[action].label
+    return label.format(target or ("a gateway" if action in GATEWAY_FAULTS else "a node"))

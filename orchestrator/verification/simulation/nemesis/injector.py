@@ -14,6 +14,7 @@ from raftcache.errors import StorageError
 from raftcache.raft.types import ServerId
 
 from ..cluster import SimulatedCluster
+from ..gateways.gateway import SimulatedGateway
 from ..profile import CALM
 from ..world.calls import SimulatedCall
 from ..world.network import Links
@@ -62,6 +63,9 @@ class FaultInjector:
         """The last membership change that was requested."""
         self.target = ""
         """The node that was chosen for the last fault, if one was."""
+        self.gateways: list[SimulatedGateway] = []
+        self.aimed_at: SimulatedGateway | None = None
+        """The gateway that the present fault must affect; None: any."""
         self._seed = seed
         self._kinds = kinds
         self._next = 0
@@ -116,6 +120,13 @@ class FaultInjector:
             assert not lacks, f"{name} can't continue from its older snapshot"
         return True
 
+    def aim(self, kind: str, random: Random, gateway: SimulatedGateway, moment: str) -> None:
+        """Inject a fault because a gateway has reached a moment."""
+        self.cluster.note(f"{gateway.name}: {kind} at {moment}")
+        self.aimed_at = gateway
+        self._strike(kind, random, point=moment)
+        self.aimed_at = None
+
     # Used by the kinds of faults
 
     def await_snapshots(self) -> set[str]:
@@ -155,8 +166,8 @@ class FaultInjector:
         self.cluster.note(f"cut: {told}")
         self.at_end(random, partial(self.cluster.network.restore, new))
 
-    def pause(self, random: Random, name: str) -> None:
-        """Pause a process for a while."""
+    def pause(self, random: Random, name: str, duration_us: int = 0) -> None:
+        """Pause a process for this time, or else for as long as faults last."""
         process = self.cluster.process(name)
         self.cluster.pause(name)
 
@@ -164,7 +175,7 @@ class FaultInjector:
             if process.alive and process.paused:
                 self.cluster.resume(name)
 
-        self.at_end(random, resume)
+        self.after(duration_us or random.randint(*self.cluster.profile.away_us), resume)
 
     def _wait(self) -> None:
         random = Random(f"{self._seed}/pause/{self._next}")
@@ -178,13 +189,19 @@ class FaultInjector:
             random = Random(f"{self._seed}/strike/{number}")
             kind = random.choice(profile.faults)
             self.cluster.note(f"fault {number}: {kind}")
-            self.cluster.record.event(b"strike")
-            self.target = ""
-            if self._kinds[kind].inject(self, random) is not False:
+            if self._strike(kind, random):
                 self.injected.append((number, kind))
-                self.cluster.keep_event(INJECTED, action=kind, target=self.target)
-                self.cluster.record.faults[kind] += 1
         self._wait()
+
+    def _strike(self, kind: str, random: Random, **details: str) -> bool:
+        """Inject a fault; return whether it had an effect."""
+        self.cluster.record.event(b"strike")
+        self.target = ""
+        if self._kinds[kind].inject(self, random) is False:
+            return False
+        self.cluster.keep_event(INJECTED, action=kind, target=self.target, **details)
+        self.cluster.record.faults[kind] += 1
+        return True
 
     def _on_gone(self, name: str) -> None:
         """Schedule a node's restart."""

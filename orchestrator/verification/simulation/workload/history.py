@@ -87,6 +87,11 @@ class RunHistory:
             shown = {text_of(item["key"]) or "": item["mod_rev"] for item in reply["items"]}
             self._pages.append(_Page(request.fields["prefix"], reply["at_rev"], shown))
 
+    def add(self, operation: Operation) -> None:
+        """Add an operation that has ended, of a client that does not use the native protocol."""
+        self.request_count += 1
+        self._ended.append(operation)
+
     def operations(self) -> list[Operation]:
         """Return all operations that must be linearizable."""
         unanswered = [request for request in self._open if not _may_be_stale(request)]

@@ -6,10 +6,10 @@ from typing import Final
 import msgspec
 
 from ...generator import Fields, Request
+from ..profile import JOB_DATABASE_PREFIX
 from ..world.calls import SimulatedCall
 from .clients import SimulatedClient, Workload
 
-JOB_DATABASE: Final = "redis/15/"
 KEYS: Final = 16
 VALUE_BYTES: Final = (1, 200, 600)
 LIMIT_LASTS_US: Final = (50_000, 400_000)
@@ -26,7 +26,9 @@ def start_reserve_clients(workload: Workload) -> None:
         limits = profile.limits()
         if workload.running:
             size = profile.cache_bytes // random.choice((1, 2, 3))
-            limits = msgspec.structs.replace(limits, cache_bytes=size, never_evict=(JOB_DATABASE,))
+            limits = msgspec.structs.replace(
+                limits, cache_bytes=size, never_evict=(JOB_DATABASE_PREFIX,)
+            )
             cluster.scheduler.after(random.randint(*LIMIT_LASTS_US), change_limit)
         for process in cluster.running:
             process.server.limits = limits
@@ -55,7 +57,7 @@ class _ReserveClient(SimulatedClient):
         random = self.random
         key, other = (f"cached-{number}" for number in random.sample(range(KEYS), 2))
         write: Fields = {"key": key, "value": "." * random.choice(VALUE_BYTES)}
-        job = {**write, "op": "set", "key": JOB_DATABASE + key}
+        job = {**write, "op": "set", "key": JOB_DATABASE_PREFIX + key}
         requests: tuple[Request, ...] = (
             ("set", write),
             ("set", {**write, "bind": True, "session": self._session}),

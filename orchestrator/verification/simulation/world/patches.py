@@ -12,10 +12,13 @@ because nothing else is done with it.
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
+from itertools import count
+from types import SimpleNamespace
 from typing import Any, Final
 from unittest.mock import patch
 
 from raftcache import limits
+from raftcache.common.formats import redis_state
 from raftcache.node.requests import decoder, log_entries, proposal_queue, watches
 from raftcache.settings import Limits
 from raftcache.store import machine
@@ -83,7 +86,7 @@ def patched(profile: Profile) -> ExitStack:
     """Return a context in which the product is changed as the profile says."""
     stack = ExitStack()
     stack.callback(_decoded.clear)
-    changes = list(_SMALL_LIMITS) if profile.narrow else []
+    changes: list[tuple[Any, str, object]] = list(_SMALL_LIMITS) if profile.narrow else []
     if (scale := Limits().request_bytes // profile.request_bytes) > 1:
         changes += [
             (module, name, getattr(module, name) // scale) for module, name in _WRITE_LIMITS
@@ -97,6 +100,10 @@ def patched(profile: Profile) -> ExitStack:
             (module, name, _counted(getattr(module, name), share))
             for module, name, share in _DECODERS
         ]
+    if profile.gateways:  # Each node tells gateways a random ID of its process.
+        numbers = count()
+        tokens = SimpleNamespace(token_hex=lambda size: next(numbers).to_bytes(size).hex())
+        changes += [(redis_state, "secrets", tokens)]
     for module, name, value in changes:
         stack.enter_context(patch.object(module, name, value))
     return stack

@@ -1,0 +1,141 @@
+"""Clients that use a cache database through a gateway. The checker reads their history.
+
+An error other than ``UNCERTAIN`` is recorded as definite, so the checker verifies that its command
+has had no effect.
+"""
+
+import asyncio
+from collections.abc import Callable
+from random import Random
+from typing import Any, Final, NamedTuple
+
+from ...checker.history import Arguments, Operation, Part, Result
+from ..workload.history import RunHistory
+from .client_socket import ErrorReply, Exchange, outcome_of
+from .redis_client import RedisClient, Words
+
+PREFIX: Final = "redis/0/"
+REGISTERS: Final = ("a", "b", "c")
+COUNTERS: Final = ("m", "n")
+PIPELINE_MAX: Final = 5
+_ABORTED: Final = ErrorReply("a watched key has changed")
+
+
+class _Command(NamedTuple):
+    """A command, and how it appears in the history."""
+
+    words: Words
+    part: Part
+    result: Callable[[Any], Result]
+
+
+def _get(key: str) -> _Command:
+    part = Part(op="get", key=PREFIX + key)
+    return _Command(("GET", key), part, lambda value: Result(found=value is not None, value=value))
+
+
+class CacheClient:
+    """Sends single commands, pipelines and transactions."""
+
+    def __init__(self, name: str, client: RedisClient, history: RunHistory, random: Random) -> None:
+        self._name = name
+        self._client = client
+        self._history = history
+        self._random = random
+        self._cluster = client.gateway.cluster
+        self._values = 0
+
+    async def step(self) -> None:
+        """Do something random, and then pause."""
+        random = self._random
+        count = random.choice((1, 1, random.randint(2, PIPELINE_MAX)))
+        commands = [self._draw() for _ in range(count)]
+        kind = random.choice(("pipeline", "pipeline", "transaction", "watch"))
+        if kind == "pipeline":
+            await self._pipeline(commands)
+        elif kind == "transaction":
+            await self._transaction(commands)
+        else:
+            await self._compare_and_set(random.choice(REGISTERS))
+        await asyncio.sleep(random.randint(*self._cluster.profile.think_us) / 1e6)
+
+    async def read_all(self) -> None:
+        """Read every key, so that the history shows the effects of all writes."""
+        for _ in range(PIPELINE_MAX):
+            if (await self._pipeline(list(map(_get, REGISTERS + COUNTERS)))).outcome == "ok":
+                return
+        raise AssertionError("a gateway answers reads after the faults")
+
+    def _draw(self) -> _Command:
+        register, counter = self._random.choice(REGISTERS), self._random.choice(COUNTERS)
+        incr = Part(op="incr", key=PREFIX + counter)
+        delete = Part(op="delete", key=PREFIX + register)
+        commands = (
+            _get(register),
+            _get(counter),
+            self._set(register),
+            _Command(("INCR", counter), incr, lambda total: Result(value=str(total))),
+            _Command(("DEL", register), delete, lambda count: Result(deleted=bool(count))),
+        )
+        return self._random.choices(commands, weights=(3, 1, 3, 4, 1))[0]
+
+    def _set(self, key: str, **condition: Any) -> _Command:
+        self._values += 1
+        value = f"{self._name}-{self._values}"
+        part = Part(op="set", key=PREFIX + key, args=Arguments(value=value, **condition))
+        return _Command(("SET", key, value), part, lambda _: Result())
+
+    async def _pipeline(self, commands: list[_Command]) -> Exchange:
+        exchange = await self._client.send("other", *(command.words for command in commands))
+        for position, command in enumerate(commands):
+            reply = exchange.replies[position] if exchange.is_received else None
+            self._record(exchange, command, reply)
+        return exchange
+
+    async def _transaction(self, commands: list[_Command]) -> None:
+        """Send ``MULTI`` and ``EXEC``. Sometimes a command is invalid, which must discard all."""
+
+        def result(replies: list[Any]) -> Result:
+            pairs = zip(commands, replies, strict=True)
+            return Result(succeeded=True, results=tuple(one.result(reply) for one, reply in pairs))
+
+        queued = [command.words for command in commands]
+        queued += [("GET",)] if self._random.random() < 0.1 else []
+        exchange = await self._client.send("other", ("MULTI",), *queued, ("EXEC",))
+        parts = tuple(command.part for command in commands)
+        self._add(exchange, exchange.reply, result, op="txn", args=Arguments(then=parts))
+
+    async def _compare_and_set(self, key: str) -> None:
+        """Replace a value under ``WATCH``. Watching it again must not hide a change or an error."""
+        client, get = self._client, _get(key)
+        read = await client.send("other", ("UNWATCH",), ("WATCH", key), get.words)
+        self._record(read, get, read.reply)
+        if read.outcome != "ok" or read.reply is None:
+            await client.send_on(read.socket, "other", ("UNWATCH",))
+            return
+        await asyncio.sleep(self._random.randint(*self._cluster.profile.think_us) / 1e6)
+        again = [("WATCH", key)] * self._random.randint(0, 1)
+        write = self._set(key, if_value=read.reply)
+        commands = (*again, ("MULTI",), write.words, ("EXEC",))
+        exchange = await client.send_on(read.socket, "other", *commands)
+        self._record(exchange, write, exchange.reply or _ABORTED)
+
+    def _record(self, exchange: Exchange, command: _Command, reply: Any) -> None:
+        part = command.part
+        self._add(exchange, reply, command.result, op=part.op, key=part.key, args=part.args)
+
+    def _add(
+        self, exchange: Exchange, reply: Any, result: Callable[[Any], Result], **fields: Any
+    ) -> None:
+        if exchange not in exchange.socket.exchanges:
+            return  # It was not sent.
+        outcome = outcome_of(reply) if exchange.is_received else "unknown"
+        operation = Operation(
+            client=self._name,
+            outcome=outcome,
+            call_ns=exchange.sent_us * 1_000,
+            return_ns=None if outcome == "unknown" else self._cluster.scheduler.now_us * 1_000,
+            result=result(reply) if outcome == "ok" else Result(),
+            **fields,
+        )
+        self._history.add(operation)

@@ -1,0 +1,234 @@
+"""Judges what became of each job.
+
+A job whose enqueue was confirmed runs once, or stays stored. Each loss and each repeat needs a
+cause that the manual names, and that has affected this very job. The causes are taken from the
+sockets, the committed log and the faults, never from the state of a gateway.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Final
+
+from ...checker.consumer_group import check_consumer_group
+from ...checker.redis_jobs import describe_violations
+from ..world.scheduler import Trace
+from .client_socket import NEVER, ClientSocket, ErrorReply, Exchange
+from .gateway import GatewayProcess
+from .job_clients import RECORDS, STARTED, Job, JobLog, name_in
+from .observer import KEEP_US, HeldPop, Observer
+from .redis_client import DEADLINE_US
+
+ALLOWED: Final = "allowed "
+"""The names of the counters of allowed losses, repeats and delays begin like this."""
+GRACE_US: Final = 1_000
+"""How much longer a gateway may wait for records, so that it reads those that have arrived."""
+DRAIN_LEFT_US: Final = 990_000
+"""A stopping gateway gives the worker of its last job a second to record it."""
+OUTAGE_US: Final = 2_000_000
+"""A shorter outage is a failover, for which a stop must wait."""
+SESSION_US: Final = 15_000_000
+SILENCE_US: Final = 8_000_000
+"""A gateway renews its session long before its end, so a shorter outage can't end it."""
+ROUND_TRIPS: Final = 3
+"""An acknowledgement is overdue once so many writes were confirmed, one after the other."""
+SLACK_US: Final = 500_000
+"""The time for the pauses of a gateway between its checks and its retries."""
+
+
+class JobVerdict:
+    """The verdict on the jobs of a run that has ended. It counts allowed cases in ``record``."""
+
+    def __init__(
+        self, log: JobLog, observer: Observer, processes: list[GatewayProcess], record: Trace
+    ) -> None:
+        self._log = log
+        self._observer = observer
+        self._record = record
+        self._writes: dict[GatewayProcess, list[Exchange]] = {}
+        """The job writes that each process has read, in that order."""
+        self._handouts: defaultdict[str, list[Exchange]] = defaultdict(list)
+        """The replies to ``BRPOP`` with each job, also those that no worker has received."""
+        self._unanswered_moves = 0
+        self._held: defaultdict[str, list[HeldPop]] = defaultdict(list)
+        for pop in observer.pops.values():
+            self._held[pop.job].append(pop)
+        for process in processes:
+            self._read_sockets(process)
+
+    def errors(self) -> list[str]:
+        """Return a sentence for each kind of violation."""
+        jobs = self._log.jobs.values()
+        found = [(what, job.name) for job in jobs for what in self._violations(job)]
+        stranded = [
+            name for name in self._observer.stored(STARTED) if not self._log.jobs[name].runs
+        ]
+        if len(stranded) > self._unanswered_moves:
+            found += [("a job was moved although no worker got it", name) for name in stranded]
+        if found:
+            self._tell_story(self._log.jobs[found[0][1]])
+        return describe_violations(found, len(jobs)) + check_consumer_group(self._log.group)
+
+    def _tell_story(self, job: Job) -> None:
+        """End the trace with what has happened to a job, which may have been long ago."""
+        pops = dict.fromkeys(self._handouts[job.name] + job.runs)
+        exchanges = (*job.enqueues, *pops, *job.records.values())
+        for part in (*sorted(exchanges, key=lambda each: each.sent_us), *self._held[job.name]):
+            self._record.message(f"{job.name}: {part}")
+
+    def _read_sockets(self, process: GatewayProcess) -> None:
+        sockets = [each for each in process.loop.sockets if isinstance(each, ClientSocket)]
+        read = [each for socket in sockets for each in socket.exchanges if each.read_us < NEVER]
+        writes = [each for each in read if each.purpose in {"record", "write", "enqueue"}]
+        self._writes[process] = sorted(writes, key=lambda write: write.read_us)
+        for pop in read:
+            self._unanswered_moves += pop.purpose == "move" and pop.outcome == "unknown"
+            if pop.purpose == "pop" and pop.replies and isinstance(pop.replies[0], list):
+                self._handouts[name_in(pop.replies[0][1])].append(pop)
+
+    def _violations(self, job: Job) -> Iterator[str]:
+        outcomes = [enqueue.outcome for enqueue in job.enqueues]
+        copies = len(outcomes) - outcomes.count("failed")
+        is_stored = any(job.name in self._observer.stored(key) for key in (RECORDS, STARTED))
+        if not copies and (job.runs or is_stored or self._held[job.name]):
+            yield "a job was stored although its enqueue was refused"
+        elif job.queue == "group":  # The checker of consumer groups judges these.
+            for _ in job.runs[1:]:
+                self._allow("repeat", "a consumer claimed the entry")
+        elif len(job.runs) > 1:
+            yield from self._judge_repeats(job, copies)
+        elif not job.runs and is_stored:
+            self._allow("delay", "the reply to a record or a move was lost")
+        elif not job.runs and "ok" in outcomes and not self._allow("loss", self._why_lost(job)):
+            yield "a job was lost"
+        if copies == 1 and any(map(self._is_overdue, self._handouts[job.name])):
+            yield "a pop stayed unacknowledged although the cluster answered"
+
+    def _allow(self, what: str, cause: str) -> bool:
+        """Count a case if it has a cause; return whether it has."""
+        if cause:
+            self._record.counts[f"{ALLOWED}{what}: {cause}"] += 1
+        return bool(cause)
+
+    # Losses
+
+    def _why_lost(self, job: Job) -> str:
+        """Return why a job may be lost after its last pop; "": it must not be lost."""
+        held = self._held[job.name]
+        last = [pop for pop in self._handouts[job.name] if self._held_for(pop) is held[-1]]
+        if not last:
+            return ""
+        pop = last[-1]
+        if not pop.is_received:
+            return "the connection broke after the reply had left" * pop.was_sent_in_good_faith
+        record, process = job.records[pop], pop.socket.process
+        if process.closing_us < process.awake_at(pop.answered_us) + DRAIN_LEFT_US:
+            return "" if record.socket.process is not process else self._why_unread(record)
+        if record.arrived_us >= _release_us(pop):
+            return "the record did not arrive in time, and failed"
+        return self._why_unread(record)
+
+    def _why_unread(self, record: Exchange) -> str:
+        socket = record.socket
+        is_lost = record.read_us == NEVER and (socket.is_broken or socket.was_reset)
+        return "the connection of the record broke before the gateway read it" * is_lost
+
+    # Repeats
+
+    def _judge_repeats(self, job: Job, copies: int) -> Iterator[str]:
+        """Each run but the last needs a cause, or else a further copy from the producer."""
+        runs = job.runs
+        if job.queue != "move":
+            runs = sorted(runs, key=lambda pop: self._held_for(pop).begin_us)
+        for pop in runs[:-1]:
+            if job.queue != "move" and self._allow("repeat", self._why_requeued(pop)):
+                continue
+            copies -= 1
+            if not self._allow("repeat", "the producer retried" * (copies > 0)):
+                yield "a job ran twice"
+
+    def _why_requeued(self, pop: Exchange) -> str:
+        """Return why a delivered job may have been requeued; "": it must not have been."""
+        held, process = self._held_for(pop), pop.socket.process
+        outage_us = self._observer.outage_us
+        if process.was_killed and held.has_ended_with_session:
+            return "the gateway died"
+        if any(_may_be_dropped_record(write, pop) for write in self._writes_in_window(pop)):
+            return "the gateway dropped a write that may have been the record"
+        silence_us = outage_us(process, held.begin_us - SESSION_US, held.end_us)
+        if held.has_ended_with_session and silence_us >= SILENCE_US:
+            return "the gateway lost its session"
+        if outage_us(process, process.stop_us, min(process.ended_us, held.end_us)) >= OUTAGE_US:
+            return "the gateway stopped during an outage"
+        return ""
+
+    def _writes_in_window(self, pop: Exchange) -> list[Exchange]:
+        """Return the job writes for whose replies the acknowledgement of a pop may wait."""
+        process = pop.socket.process
+        end_us = process.awake_at(process.awake_at(_release_us(pop)) + GRACE_US) + GRACE_US
+        return [each for each in self._writes[process] if pop.answered_us <= each.read_us <= end_us]
+
+    # Acknowledgements
+
+    def _is_overdue(self, pop: Exchange) -> bool:
+        """Return whether a pop stayed unacknowledged while its gateway served later writes.
+
+        These writes show how fast the cluster was. Without this check, a gateway could delay its
+        acknowledgements for as long as it likes, and its death would excuse all these repeats.
+        """
+        process, end_us = pop.socket.process, self._held_for(pop).end_us
+        answers_us = [write.answered_us for write in self._writes_in_window(pop)]
+        due_us = min(max([_release_us(pop), *answers_us]), _next_pop_us(pop))
+        times_us = [process.awake_at(due_us) + SLACK_US]
+        for write in self._writes[process]:
+            if write.read_us >= times_us[-1] and write.outcome == "ok":
+                times_us.append(write.answered_us)
+        if len(times_us) <= ROUND_TRIPS or not pop.was_sent_in_good_faith:
+            return False
+        is_retried = self._had_trouble(process, pop.answered_us - DEADLINE_US, end_us)
+        retried_us = times_us[1] + DEADLINE_US * is_retried
+        return end_us > process.awake_at(max(times_us[ROUND_TRIPS], retried_us)) + SLACK_US
+
+    def _had_trouble(self, process: GatewayProcess, begin_us: float, end_us: float) -> bool:
+        """Return whether a request of this period may have had to wait for its deadline."""
+        return bool(self._observer.outage_us(process, begin_us, end_us)) or any(
+            write.answered_us > max(begin_us, write.read_us + SLACK_US)
+            for write in self._writes[process]
+            if write.read_us < end_us and write.socket.closed_us > begin_us
+        )
+
+    def _held_for(self, pop: Exchange) -> HeldPop:
+        """Return the time in which the store has kept the job of a reply."""
+        held = [
+            each
+            for each in self._held[name_in(pop.replies[0][1])]
+            if each.process is pop.socket.process and each.begin_us <= pop.answered_us
+        ]
+        assert held, f"the store keeps a popped job until its reply is sent: {pop.replies}"
+        return held[-1]
+
+
+def _release_us(pop: Exchange) -> float:
+    """Return when the gateway stops waiting for the record of a delivered job."""
+    end_us = min(pop.answered_us + KEEP_US, pop.socket.closed_us, pop.socket.process.closing_us)
+    return max(pop.answered_us, end_us)
+
+
+def _next_pop_us(pop: Exchange) -> float:
+    """Return when the gateway read the next pop of the same connection."""
+    exchanges = pop.socket.exchanges
+    return next((each.read_us for each in exchanges[exchanges.index(pop) + 1 :]), NEVER)
+
+
+def _may_be_dropped_record(write: Exchange, pop: Exchange) -> bool:
+    """Return whether a write got no final reply before the pop's connection popped again.
+
+    An enqueue whose producer has given up or timed out counts only during a stop.
+    """
+    reply = write.replies[-1] if write.replies else None
+    if write.replies and not (isinstance(reply, ErrorReply) and reply.gives_up):
+        return False
+    socket = write.socket
+    is_stopping = socket.process.closing_us < write.answered_us
+    has_given_up = socket.closed_us < NEVER or bool(write.replies)
+    is_exempt = write.purpose == "enqueue" and has_given_up and not is_stopping
+    return not is_exempt and min(write.answered_us, socket.closed_us) <= _next_pop_us(pop)
