@@ -315,6 +315,7 @@ LIBRARIES: Final = (
         other_lists=rb":intermediate\Z",
         worker_keys=(
             KeyPattern("hash", b"rq:worker:", after=_ANY),
+            KeyPattern("hash", b"rq:scheduler:", after=_ANY),
             KeyPattern("string", b"rq:scheduler-lock:", after=_ANY),
         ),
     ),

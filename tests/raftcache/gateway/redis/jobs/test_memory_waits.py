@@ -174,6 +174,7 @@ def test_the_commands_before_a_waiting_write_are_executed(cluster, wire, pipelin
         ("PING", "HSET resque:workers:heartbeat host:12:mail now"),
         ("SET resque:worker:host:12:mail:started now", "SADD any job"),
         ("PING", "HSET rq:worker:first state busy"),
+        ("PING", "HSET rq:scheduler:first last_heartbeat now"),
         ("SET celery-task-meta-1 result", "ZADD celery-taskset-meta-2.j 1 result"),
         ("SET {shop}:mail:stalled-check 1", "SADD any job"),
         ("ZADD {shop}:mail:marker 0 0; XADD {shop}:mail:events * event progress", "SADD any job"),
