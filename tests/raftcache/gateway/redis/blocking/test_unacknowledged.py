@@ -4,6 +4,7 @@ import pytest
 
 from raftcache.common.system.tcp_keepalive import reset_on_close
 from raftcache.gateway.redis.blocking import unacknowledged
+from raftcache.gateway.redis.blocking.waiters import POPS_MAX
 from raftcache.gateway.redis.commands.collections.blocking_pops import ROWS
 from raftcache.gateway.redis.commands.pops import GROUP_READS, POPS
 from raftcache.operations import HELD_PREFIX
@@ -211,6 +212,11 @@ def test_a_new_pop_waits_while_too_many_are_kept(cluster, worker, at_the_limit, 
 
 @pytest.mark.parametrize("text", BLOCKING_MOVES + PLAIN_POPS)
 def test_the_limit_does_not_delay_pops_that_are_not_kept(cluster, at_the_limit, text):
+    run(cluster.connect(JOBS), "RPUSH many" + " 1" * 2 * POPS_MAX)
+    for _ in range(POPS_MAX + 1):
+        send(cluster.connect(JOBS), "BLPOP many 0")
+    cluster.settle()
+
     assert not run(cluster.connect(JOBS), text)[0].startswith(b"-")
     assert run(cluster.wire, "RPUSH tokens 1; BLPOP tokens 0")[1] == command("tokens", 1)
 
