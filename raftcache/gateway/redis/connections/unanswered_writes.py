@@ -4,6 +4,10 @@ The pops of all connections wait for these writes (:mod:`..blocking.kept_pops`).
 parsed yet counts as a write if it waits for an earlier command. Input behind a blocked pop or a
 withheld command does not: its client can't expect a reply soon, so it is not recording a job.
 
+A worker's other commands delay the pops too, and a stop that drops them requeues the jobs. Huey
+reads whether its task is revoked, and redis-py may send ``PING`` before a record. A worker that
+gets no reply to such a command abandons its job.
+
 Every command passes through this class, so it only notes times, and examines the commands when a
 pop is released or a command fails. It knows the first and the last arrival of the unanswered input,
 and not the arrival of each command.
@@ -13,20 +17,19 @@ from collections.abc import Callable
 from typing import Final
 
 from raftcache.gateway.redis.blocking.kept_pops import Arrivals
+from raftcache.gateway.redis.commands.call_counts import KNOWN_NAMES
 from raftcache.gateway.redis.commands.pops import POPS
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.execution.pipeline import Pipeline
 from raftcache.gateway.redis.execution.state import ClientState
 
-_SCRIPTS: Final = frozenset({"eval", "evalsha"})
-WRITES: Final = _SCRIPTS | {
+_WRITES: Final = frozenset(
     row.name
     for row in COMMANDS.values()
     if row.writes and row.name not in POPS and "pubsub" not in row.flags
-}
+) | {"eval", "evalsha"}
 """The commands that can record a job. A pop takes another job, and a message is not stored."""
-ENQUEUES: Final = _SCRIPTS | {"lpush", "rpush", "lpushx", "rpushx", "zadd", "xadd"}
-"""The commands with which producers send jobs."""
+_NOT_POPS: Final = KNOWN_NAMES - POPS
 
 
 class UnansweredWrites:
@@ -78,7 +81,8 @@ class UnansweredWrites:
 
     def on_failed(self) -> None:
         """Note that the gateway has stopped waiting for the outcome of the running commands."""
-        if self._has_begun_writes:
+        is_stopping = self._kept_pops.is_stopping
+        if self._has_begun_writes and (is_stopping or self._client.meter.has_begun(_WRITES)):
             self._report_dropped()
 
     def on_closed(self) -> None:
@@ -96,13 +100,18 @@ class UnansweredWrites:
 
     @property
     def _has_begun_writes(self) -> bool:
-        return self._may_record and self._client.meter.has_begun(WRITES)
+        names = _NOT_POPS if self._caller.worker.is_working and not self._is_blocked else _WRITES
+        return self._may_record and self._client.meter.has_begun(names)
 
     @property
     def _has_queued_writes(self) -> bool:
+        return self._may_record and not self._is_blocked and self._has_queued_input()
+
+    @property
+    def _is_blocked(self) -> bool:
+        """Whether the client waits for the elements or the messages of other clients."""
         client = self._client
-        is_listening = client.link in client.gateway.waiters.roles or client.subscriber.count
-        return self._may_record and not is_listening and self._has_queued_input()
+        return client.link in client.gateway.waiters.roles or bool(client.subscriber.count)
 
     @property
     def _may_record(self) -> bool:
@@ -113,10 +122,9 @@ class UnansweredWrites:
     def _report_dropped(self) -> None:
         """Requeue the jobs that the dropped writes may have recorded.
 
-        A producer that has timed out must not repeat the jobs of all workers. But a library that
-        the gateway doesn't know may record its jobs with the commands of a producer, so a stop,
-        which drops writes only if the cluster has a problem, makes no such exception.
+        A producer that has timed out must not repeat the jobs of all workers. But the gateway takes
+        the second connection of an unknown library for a producer. So a stop, which drops writes
+        only if the cluster has a problem, makes no exception for producers.
         """
-        is_producer = not self._caller.worker.is_working and self._client.meter.has_begun(ENQUEUES)
-        if self._kept_pops.is_stopping or not is_producer:
+        if self._caller.worker.is_working or self._kept_pops.is_stopping:
             self._kept_pops.on_dropped(self._arrivals)

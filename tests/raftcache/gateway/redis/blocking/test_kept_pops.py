@@ -31,13 +31,16 @@ RECORDS = [
     pytest.param("GET other; SET taken 1; GET other", id="pipeline"),
     pytest.param(SCRIPT, id="script", marks=needs_lua),
 ]
-ENQUEUES = [
+OF_PRODUCERS = [
     "LPUSH sent job",
     "RPUSH sent job",
     "ZADD sent 1 job",
     "XADD sent * job 1",
     "MULTI; SADD queues sent; HSET job:1 data 1; LPUSH sent job; EXEC",
     "; ".join(["LPUSH sent job"] * 3_000),
+    "SADD _kombu.binding.celery queue",
+    "SET unique-job 1 NX EX 60",
+    "WATCH job:1; MULTI; LPUSH sent job; EXEC",
     pytest.param("""EVAL "redis.call('LPUSH', KEYS[1], 'job')" 1 sent""", marks=needs_lua),
 ]
 
@@ -314,7 +317,7 @@ def test_a_write_to_a_cache_database_does_not_delay(cluster):
     assert not has_reply(cluster.wire)
 
 
-@pytest.mark.parametrize("text", ENQUEUES, ids=lambda text: text[:24])
+@pytest.mark.parametrize("text", OF_PRODUCERS, ids=lambda text: text[:24])
 @pytest.mark.parametrize("resets", [False, True])
 def test_a_producer_that_times_out_repeats_no_job(cluster, text, resets):
     worker, producer = take_job(cluster), cluster.connect(JOBS)
@@ -355,13 +358,66 @@ def test_only_a_write_of_a_worker_that_times_out_repeats_a_job(
     assert await_outcome(cluster) == is_requeued
 
 
-def test_an_unknown_client_may_record_a_job(cluster):
+def test_the_first_record_of_a_connection_shows_that_it_is_a_workers(cluster):
     take_job(cluster)
-    unknown = cluster.connect(JOBS)
+    new = cluster.connect(JOBS)
     begin_outage(cluster)
-    send(unknown, "HSET taken job 1")
+    send(new, "MULTI; ZADD unacked_index 1 tag; HSET unacked tag 1; EXEC")
 
-    give_up(cluster, unknown)
+    give_up(cluster, new)
+    cluster.recover()
+
+    assert await_outcome(cluster)
+
+
+@pytest.mark.parametrize(
+    ("is_worker", "text"),
+    [
+        (False, "HSET taken job 1"),
+        (False, "RPUSH taken 1"),
+        (True, "HMGET revoked a"),
+        (True, "PING"),
+    ],
+)
+def test_a_stop_requeues_a_job_whose_worker_may_wait_for_a_reply(cluster, is_worker, text):
+    """The outage ends before the gateway exits, so it could acknowledge the pop."""
+    worker = take_job(cluster)
+    wire = worker if is_worker else cluster.connect(JOBS)
+    begin_outage(cluster)
+    send(wire, text)
+    cluster.settle()
+
+    cluster.gateway.begin_stop()
+    assert wire.is_closed()
+    cluster.recover()
+    cluster.gateway.stop()
+    cluster.store.expire(*cluster.store.sessions)
+
+    assert "jobs" in cluster.names
+
+
+@pytest.mark.parametrize("is_worker", [False, True])
+def test_a_pop_waits_for_the_read_of_a_worker_only(cluster, recorder, is_worker):
+    worker = take_job(cluster)
+    cluster.delay(mentions("revoked"))
+    send(recorder if is_worker else cluster.connect(JOBS), "HMGET revoked a")
+    cluster.await_delayed()
+
+    give_up(cluster, worker)
+
+    assert count_kept_after_checks(cluster) == is_worker
+
+
+def test_a_job_is_requeued_if_client_kill_drops_its_record(cluster, recorder):
+    number = int(recorder.ask("CLIENT", "ID")[1:])
+    take_job(cluster)
+    cluster.delay(mentions("slow"))
+    send(recorder, "GET slow")
+    cluster.await_delayed()
+    send(recorder, "HSET taken job 1")
+    cluster.settle()
+
+    assert cluster.wire.ask("CLIENT", "KILL", "ID", number) == b":1\r\n"
     cluster.recover()
 
     assert await_outcome(cluster)
