@@ -46,7 +46,7 @@ class CommandContext:
         self.is_divisible = False
         """Whether the request has several commands, which are sent singly after a refusal."""
         self.is_shared = False
-        """Whether :meth:`shared` has made this context. Its commands wait for memory singly."""
+        """Whether :meth:`shared` has made this context. Its commands wait for space singly."""
 
     @classmethod
     def shared(cls, contexts: Sequence["CommandContext"]) -> "CommandContext":

@@ -28,7 +28,7 @@ class Deadline(msgspec.Struct, gc=False):
     def extend(self, *, timed_out: bool, had_outage: bool) -> bool:
         """Renew the deadline after a failed request; return False if no extension is left.
 
-        A request may time out although there is a quorum, for example on a full disk. Extensions
+        A request may time out although there is a quorum, for example on a slow disk. Extensions
         are limited because other requests wait behind that request.
         """
         self.extensions = 0 if had_outage else self.extensions + timed_out

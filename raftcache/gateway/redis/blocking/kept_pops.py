@@ -6,7 +6,8 @@ the time of their arrival:
 
 1. A delivered pop is *kept* until its connection pops again, which acknowledges the pop at once.
 2. Otherwise the pop is *released* when its connection is closed by the client, its time is up, or
-   the gateway stops. The time from its delivery to its release is its *window*.
+   the gateway stops. It is still unacknowledged, but later writes no longer concern it. The time
+   from its delivery to its release is its *window*.
 3. A released pop is acknowledged once the job writes that arrived in its window are answered.
 4. If the gateway drops one of these writes, and that write may be a record, the job is requeued.
 

@@ -316,7 +316,7 @@ class Queues:
     def _next_readers(self, key: bytes, is_earlier: _Filter) -> Iterator[Waiter]:
         """Yield the earlier readers of a stream, and the consumers that represent their groups.
 
-        A group that waits for memory is left out, because ``XDEL`` or ``XTRIM`` may free it.
+        A group that waits for space is left out, because ``XDEL`` or ``XTRIM`` may free it.
         """
         yield from filter(is_earlier, self._readers.get(key, ()))
         for queue in self._consumers.get(key, {}).values():

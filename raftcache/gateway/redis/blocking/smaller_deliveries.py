@@ -61,7 +61,7 @@ class SmallerDeliveries:
         *,
         may_end_early: bool = True,
     ) -> Results:
-        """Execute the write of a poll. Only its smallest version waits for memory.
+        """Execute the write of a poll. Only its smallest version waits for space.
 
         With ``may_end_early``, the remaining operations are skipped once the reply is full.
         """

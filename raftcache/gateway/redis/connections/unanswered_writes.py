@@ -35,8 +35,8 @@ _NOT_POPS: Final = KNOWN_NAMES - POPS
 class UnansweredWrites:
     """The unanswered job writes of a connection.
 
-    ``has_input`` returns whether the parser has any input, and ``has_queued_input`` whether that
-    input waits for the gateway.
+    ``has_input`` returns whether the parser has any input, even an incomplete command.
+    ``has_queued_input`` returns whether it has input that waits for an earlier command.
     """
 
     def __init__(
@@ -47,7 +47,7 @@ class UnansweredWrites:
         has_queued_input: Callable[[], bool],
     ) -> None:
         self.first_arrival = 0.0
-        """No unanswered input has arrived earlier. The connection sets it when it was idle."""
+        """When the oldest unanswered input has arrived, or a little earlier."""
         self.received_bytes = 0
         """The length of all input that the parser has got."""
         self._client = client
@@ -70,9 +70,11 @@ class UnansweredWrites:
         return self._arrivals if self._has_begun_writes or self._has_queued_writes else None
 
     def on_answered(self, buffered_bytes: int) -> None:
-        """Note that all input is answered, except for at most ``buffered_bytes`` in the parser.
+        """Advance ``first_arrival``, because only the parser's ``buffered_bytes`` are unanswered.
 
-        A client that always sends ahead is never idle, and would otherwise hold back all pops.
+        Mostly, the connection resets that time when it is idle. But a client that always sends
+        ahead is never idle. So a checkpoint notes how much input had arrived at some time, and once
+        that input is answered, the remaining input is known to be newer.
         """
         offset, arrival = self._checkpoint
         if self.received_bytes - buffered_bytes >= offset:
@@ -101,11 +103,11 @@ class UnansweredWrites:
     @property
     def _has_begun_writes(self) -> bool:
         names = _NOT_POPS if self._caller.worker.is_working and not self._is_blocked else _WRITES
-        return self._may_record and self._client.meter.has_begun(names)
+        return self._is_running_job_commands and self._client.meter.has_begun(names)
 
     @property
     def _has_queued_writes(self) -> bool:
-        return self._may_record and not self._is_blocked and self._has_queued_input()
+        return self._is_running_job_commands and not self._is_blocked and self._has_queued_input()
 
     @property
     def _is_blocked(self) -> bool:
@@ -114,7 +116,7 @@ class UnansweredWrites:
         return client.link in client.gateway.waiters.roles or bool(client.subscriber.count)
 
     @property
-    def _may_record(self) -> bool:
+    def _is_running_job_commands(self) -> bool:
         """Whether the commands are in a job database, and are not withheld."""
         withheld = self._client.gateway.backend.drain.withheld_clients
         return bool(self._pipeline.callers) and self._client.id not in withheld
