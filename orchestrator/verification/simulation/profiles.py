@@ -289,7 +289,7 @@ _BEHIND_GATEWAYS: Final = (
 """The faults of single nodes and links in runs with gateways."""
 
 
-def draw_gateways(random: Random) -> Profile:
+def _draw_busy_gateways(random: Random) -> Profile:
     """Draw a profile with Redis gateways, and a few kinds of faults that last for seconds."""
     kinds = (
         *random.sample(tuple(GATEWAY_FAULTS), random.choice((1, 2, 2, 4))),
@@ -326,6 +326,24 @@ def draw_gateways(random: Random) -> Profile:
         value_bytes=value_bytes,
         eviction="none",
     )
+
+
+_draw_quiet_gateways = _variant(
+    _draw_busy_gateways,
+    cache_clients=0,
+    workers=one_of(("record",), ("record", "record"), ("pop",)),
+    think_us=(0, 20_000_000),
+    aims=("pop.before_record", "pop.near_acknowledgement"),
+    point_passes=1,
+    fault_pause_us=(10_000_000, 30_000_000),
+    faulty_ms=40_000,
+)
+"""Hardly any commands meet. Otherwise, one command's timeout often ends the wait of another."""
+
+
+def draw_gateways(random: Random) -> Profile:
+    """Draw a profile with Redis gateways, which are mostly busy."""
+    return (_draw_quiet_gateways if random.random() < 0.25 else _draw_busy_gateways)(random)
 
 
 def _with_learners(base: str, kinds: tuple[str, ...], **fields: Any) -> Draw:

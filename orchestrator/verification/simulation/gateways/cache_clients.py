@@ -99,9 +99,10 @@ class CacheClient:
             pairs = zip(commands, replies, strict=True)
             return Result(succeeded=True, results=tuple(one.result(reply) for one, reply in pairs))
 
-        queued = [command.words for command in commands]
-        queued += [("GET",)] if self._random.random() < 0.1 else []
+        invalid = [("GET",)] if self._random.random() < 0.1 else []
+        queued = (*(command.words for command in commands), *invalid)
         exchange = await self._client.send("other", ("MULTI",), *queued, ("EXEC",))
+        assert not invalid or exchange.outcome != "ok", "a refused command discards its transaction"
         parts = tuple(command.part for command in commands)
         self._add(exchange, exchange.reply, result, op="txn", args=Arguments(then=parts))
 

@@ -15,9 +15,10 @@ from typing import Any, Literal, TypeAlias
 from .gateway import GatewayProcess
 from .tcp import Pipe
 
-Purpose: TypeAlias = Literal["pop", "move", "read", "record", "write", "enqueue", "other"]
+Purpose: TypeAlias = Literal["pop", "move", "read", "record", "lookup", "write", "enqueue", "other"]
 """What a pipeline does. A worker takes a job with a ``pop``, a ``move``, or a ``read`` of a
-consumer group. A ``record`` stores a popped job, and a ``write`` is any other write of a worker."""
+consumer group. Before it runs a popped job, it may send a ``record`` that stores the job, or a
+``lookup`` that only reads. A ``write`` is any other write of a worker."""
 NEVER = math.inf
 
 

@@ -146,7 +146,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         """Return the virtual time in seconds."""
         return monotonic_seconds(self._scheduler)
 
-    def add_reader(self, fd: Any, callback: Callable[..., Any], *_: Any) -> None:
+    def add_reader(self, fd: Any, callback: Any, *_: Any, **_options: Any) -> None:
         """Call a function whenever a descriptor is signalled."""
         self._readers[fd] = callback
 

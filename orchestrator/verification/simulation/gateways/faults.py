@@ -22,7 +22,7 @@ DURATIONS_US: Final = (
     (8_000_000, 25_000_000),
 )
 """A fault is short, or long, or ends near the deadline of a command, or may outlast a session."""
-LAGS_US: Final = ((300_000, 2_000_000), (2_000_000, 3_500_000), (4_000_000, 6_000_000))
+LAGS_US: Final = ((300_000, 2_000_000), (2_000_000, 3_000_000), (4_000_000, 6_000_000))
 """Slow replies are in time for a probe, or only for a command, or for neither."""
 LAG_LASTS_US: Final = (8_000_000, 40_000_000)
 """Long enough for several round trips."""
@@ -83,12 +83,15 @@ def cut_gateway(faults: FaultInjector, random: Random, process: GatewayProcess) 
 
 
 @_on_gateway
-def slow_replies(faults: FaultInjector, random: Random, process: GatewayProcess) -> None:
+def slow_replies(faults: FaultInjector, random: Random, process: GatewayProcess) -> bool:
     """Let the replies of all nodes take seconds."""
     route = process.gateway.from_nodes
-    route.lag_us = random.randint(*random.choice(LAGS_US))
+    if route.lag_us:
+        return False
+    route.lag_us = random.randint(*random.choices(LAGS_US, weights=(1, 2, 1))[0])
     faults.cluster.note(f"replies to {process.gateway.name} take {route.lag_us} us")
     faults.after(random.randint(*LAG_LASTS_US), partial(setattr, route, "lag_us", 0))
+    return True
 
 
 @_on_gateway

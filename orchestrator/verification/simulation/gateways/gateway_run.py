@@ -7,7 +7,7 @@ from random import Random
 from typing import Final
 
 from ..nemesis.injector import FaultInjector
-from ..profile import JOB_DATABASE
+from ..profile import CALM, JOB_DATABASE
 from ..workload.clients import Workload
 from .aims import Aims
 from .cache_clients import CacheClient
@@ -24,6 +24,8 @@ TIMEOUTS_SECONDS: Final = (600, 600, 600, 5, 1.5)
 """The timeouts of clients. The manual recommends the first, and libraries have the others."""
 DRAIN_MS: Final = 120_000
 """After the faults, pauses and half-open connections end, sessions expire, and jobs run."""
+DRAIN_EVENTS_FACTOR: Final = 10
+"""A drain that takes so many times as many events as the faults goes round in circles."""
 CALM_MS: Final = 3_000
 """How long the queues must stay empty. A worker may still have a job, or a push be under way."""
 STOP_MS: Final = 10_000
@@ -77,7 +79,10 @@ class GatewayRun:
         self._are_workers_running = False
         loops = [process.loop for process in self._processes()]
         self._wait_until(lambda: not any(loop.is_alive for loop in loops), "a gateway stops")
-        self._wait_until(lambda: all(task.done() for task in self._workers), "the workers end")
+        # A worker may still wait on a half-open connection.
+        self._cluster.run_until(
+            lambda: all(each.done() for each in self._workers), within_ms=DRAIN_MS
+        )
         failures = [error for loop in loops for error in loop.unretrieved_errors()]
         assert not failures, f"no task of a gateway fails unnoticed: {failures[0]!r}"
         record = self._cluster.record
@@ -121,13 +126,15 @@ class GatewayRun:
 
     def _await_calm(self) -> None:
         """Wait until nothing has been left to do for a while."""
-        scheduler = self._cluster.scheduler
+        scheduler, record = self._cluster.scheduler, self._cluster.record
+        events_max = DRAIN_EVENTS_FACTOR * max(record.events, CALM.events)
         calm_ms, end_ms = scheduler.now_ms, scheduler.now_ms + DRAIN_MS
         while scheduler.now_ms < calm_ms + CALM_MS:
             self._cluster.run_ms(STEP_MS)
             if unfinished := self._unfinished():
                 calm_ms = scheduler.now_ms
-                assert calm_ms < end_ms, f"after the faults, {unfinished}"
+                is_in_time = calm_ms < end_ms and record.events < events_max
+                assert is_in_time, f"after the faults, {unfinished}"
 
     def _unfinished(self) -> str:
         """Return a promise that is not fulfilled yet; "": there is none."""

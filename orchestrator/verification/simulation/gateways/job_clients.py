@@ -1,7 +1,8 @@
-"""Producers, and models of the four ways in which workers take jobs.
+"""Producers, and models of the ways in which workers take jobs.
 
 - ``pop``: the worker only pops, as Sidekiq does.
 - ``record``: it pops, and records the job on another connection before it runs it, as Celery does.
+- ``lookup``: it pops, and reads on the same connection before it runs the job, as Huey may.
 - ``move``: it moves the job to a list of started jobs, as RQ does.
 - ``group``: it reads a stream in a consumer group, and claims the entries that others have left.
 
@@ -44,7 +45,7 @@ class Job:
     runs: list[Exchange] = field(default_factory=list)
     """The pops after which a worker has run it."""
     records: dict[Exchange, Exchange] = field(default_factory=dict)
-    """The attempts to record it, by the pop that they follow."""
+    """The attempts to record it or to look it up, by the pop that they follow."""
 
 
 @dataclass(slots=True)
@@ -100,12 +101,9 @@ class Worker:
 
     async def pop_and_record(self) -> None:
         """Pop a job, and run it if it can be recorded. Otherwise forget it, and connect anew."""
-        if not (pop := await self._take("pop", ("BRPOP", "record", BLOCK_SECONDS))):
+        if not (pop := await self._pop_and_stall("record")):
             return
         job = self._log.jobs[name_in(pop.reply[1])]
-        self._gateway.on_moment("pop.before_record", self._gateway)
-        await self._spend(STALL_SECONDS)
-        self._gateway.on_moment("record.before_send", self._gateway)
         index = ("ZADD", "unacked_index", 1, job.name)
         message = ("HSET", RECORDS, job.name, pop.reply[1] + "." * PAYLOAD_BYTES)
         job.records[pop] = record = await self._atomically("record", index, message)
@@ -115,6 +113,19 @@ class Worker:
         await self._run(job, pop)
         removals = ("ZREM", "unacked_index", job.name), ("HDEL", RECORDS, job.name)
         await self._atomically("write", *removals)
+
+    async def pop_and_look_up(self) -> None:
+        """Pop a job, and run it if a read shows that it is not revoked. Otherwise forget it."""
+        if not (pop := await self._pop_and_stall("lookup")):
+            return
+        job = self._log.jobs[name_in(pop.reply[1])]
+        job.records[pop] = await self._pops.send_on(
+            pop.socket, "lookup", ("HGET", "revoked", job.name)
+        )
+        if job.records[pop].outcome == "ok":
+            await self._run(job, pop)
+        else:
+            self._pops.close()
 
     async def move(self) -> None:
         """Move a job to the started jobs, run it, and remove it there."""
@@ -142,6 +153,13 @@ class Worker:
                 answer = (ack.answered_us, ack.reply[0]) if ack.outcome == "ok" else (NEVER, None)
                 history.acknowledgements.append(Acknowledgement(entry_id, ack.sent_us, *answer))
 
+    async def _pop_and_stall(self, queue: str) -> Exchange | None:
+        if pop := await self._take("pop", ("BRPOP", queue, BLOCK_SECONDS)):
+            self._gateway.on_moment("pop.before_record", self._gateway)
+            await self._spend(STALL_SECONDS)
+            self._gateway.on_moment("record.before_send", self._gateway)
+        return pop
+
     async def _take(self, purpose: Purpose, command: Words) -> Exchange | None:
         """Send a command that takes a job; return None if it has failed or timed out."""
         pop = await self._pops.send(purpose, command)
@@ -165,6 +183,7 @@ class Worker:
 MODELS: Final[dict[str, Callable[[Worker], Awaitable[None]]]] = {
     "pop": Worker.only_pop,
     "record": Worker.pop_and_record,
+    "lookup": Worker.pop_and_look_up,
     "move": Worker.move,
     "group": Worker.consume,
 }

@@ -12,7 +12,7 @@ from typing import Final
 from ...checker.consumer_group import check_consumer_group
 from ...checker.redis_jobs import describe_violations
 from ..world.scheduler import Trace
-from .client_socket import NEVER, ClientSocket, ErrorReply, Exchange
+from .client_socket import NEVER, ClientSocket, ErrorReply, Exchange, outcome_of
 from .gateway import GatewayProcess
 from .job_clients import RECORDS, STARTED, Job, JobLog, name_in
 from .observer import KEEP_US, HeldPop, Observer
@@ -29,6 +29,8 @@ OUTAGE_US: Final = 2_000_000
 SESSION_US: Final = 15_000_000
 SILENCE_US: Final = 8_000_000
 """A gateway renews its session long before its end, so a shorter outage can't end it."""
+ACKNOWLEDGE_US: Final = 10_000_000
+"""While all replies are in time, an acknowledgement waits for at most two other requests."""
 ROUND_TRIPS: Final = 3
 """An acknowledgement is overdue once so many writes were confirmed, one after the other."""
 SLACK_US: Final = 500_000
@@ -45,10 +47,11 @@ class JobVerdict:
         self._observer = observer
         self._record = record
         self._writes: dict[GatewayProcess, list[Exchange]] = {}
-        """The job writes that each process has read, in that order."""
+        """The job writes and lookups that each process has read, in that order."""
         self._handouts: defaultdict[str, list[Exchange]] = defaultdict(list)
         """The replies to ``BRPOP`` with each job, also those that no worker has received."""
-        self._unanswered_moves = 0
+        self._lost_moves: list[str] = []
+        """The job of each move whose worker got no result; "" if the gateway had none either."""
         self._held: defaultdict[str, list[HeldPop]] = defaultdict(list)
         for pop in observer.pops.values():
             self._held[pop.job].append(pop)
@@ -59,11 +62,6 @@ class JobVerdict:
         """Return a sentence for each kind of violation."""
         jobs = self._log.jobs.values()
         found = [(what, job.name) for job in jobs for what in self._violations(job)]
-        stranded = [
-            name for name in self._observer.stored(STARTED) if not self._log.jobs[name].runs
-        ]
-        if len(stranded) > self._unanswered_moves:
-            found += [("a job was moved although no worker got it", name) for name in stranded]
         if found:
             self._tell_story(self._log.jobs[found[0][1]])
         return describe_violations(found, len(jobs)) + check_consumer_group(self._log.group)
@@ -78,12 +76,14 @@ class JobVerdict:
     def _read_sockets(self, process: GatewayProcess) -> None:
         sockets = [each for each in process.loop.sockets if isinstance(each, ClientSocket)]
         read = [each for socket in sockets for each in socket.exchanges if each.read_us < NEVER]
-        writes = [each for each in read if each.purpose in {"record", "write", "enqueue"}]
+        writes = [each for each in read if each.purpose in {"record", "lookup", "write", "enqueue"}]
         self._writes[process] = sorted(writes, key=lambda write: write.read_us)
         for pop in read:
-            self._unanswered_moves += pop.purpose == "move" and pop.outcome == "unknown"
-            if pop.purpose == "pop" and pop.replies and isinstance(pop.replies[0], list):
-                self._handouts[name_in(pop.replies[0][1])].append(pop)
+            reply = pop.replies[0] if pop.replies else ErrorReply("UNCERTAIN")
+            if pop.purpose == "pop" and isinstance(reply, list):
+                self._handouts[name_in(reply[1])].append(pop)
+            elif pop.purpose == "move" and pop.outcome == "unknown" and reply is not None:
+                self._lost_moves.append("" if outcome_of(reply) == "unknown" else name_in(reply))
 
     def _violations(self, job: Job) -> Iterator[str]:
         outcomes = [enqueue.outcome for enqueue in job.enqueues]
@@ -97,7 +97,8 @@ class JobVerdict:
         elif len(job.runs) > 1:
             yield from self._judge_repeats(job, copies)
         elif not job.runs and is_stored:
-            self._allow("delay", "the reply to a record or a move was lost")
+            if not self._allow("delay", self._why_stored(job)):
+                yield "a job was recorded or moved although no reply was lost"
         elif not job.runs and "ok" in outcomes and not self._allow("loss", self._why_lost(job)):
             yield "a job was lost"
         if copies == 1 and any(map(self._is_overdue, self._handouts[job.name])):
@@ -109,28 +110,35 @@ class JobVerdict:
             self._record.counts[f"{ALLOWED}{what}: {cause}"] += 1
         return bool(cause)
 
-    # Losses
+    # Losses and delays
 
     def _why_lost(self, job: Job) -> str:
         """Return why a job may be lost after its last pop; "": it must not be lost."""
         held = self._held[job.name]
         last = [pop for pop in self._handouts[job.name] if self._held_for(pop) is held[-1]]
-        if not last:
+        if not last or held[-1].end_us < _release_us(pop := last[-1]):
             return ""
-        pop = last[-1]
         if not pop.is_received:
             return "the connection broke after the reply had left" * pop.was_sent_in_good_faith
-        record, process = job.records[pop], pop.socket.process
-        if process.closing_us < process.awake_at(pop.answered_us) + DRAIN_LEFT_US:
-            return "" if record.socket.process is not process else self._why_unread(record)
-        if record.arrived_us >= _release_us(pop):
-            return "the record did not arrive in time, and failed"
-        return self._why_unread(record)
+        record = job.records[pop]
+        if record.read_us == NEVER and (record.socket.is_broken or record.socket.is_stalled):
+            return "the connection of the record broke before the gateway read it"
+        has_left = record.socket.closed_us < min(record.answered_us, pop.socket.process.closing_us)
+        if record.purpose == "lookup" and has_left:
+            return "the worker's socket timed out or broke during its lookup"
+        was_cut_short = pop.socket.process.closing_us < pop.answered_us + DRAIN_LEFT_US
+        is_late = record.arrived_us >= _release_us(pop) and not was_cut_short
+        return "the record did not arrive in time, and failed" * is_late
 
-    def _why_unread(self, record: Exchange) -> str:
-        socket = record.socket
-        is_lost = record.read_us == NEVER and (socket.is_broken or socket.was_reset)
-        return "the connection of the record broke before the gateway read it" * is_lost
+    def _why_stored(self, job: Job) -> str:
+        """Return why a job may wait among the started jobs without having run."""
+        if any(record.outcome == "unknown" for record in job.records.values()):
+            return "the reply to the record was lost"
+        for name in (job.name, "") if job.queue == "move" else ():
+            if name in self._lost_moves:
+                self._lost_moves.remove(name)
+                return "the reply to the move was lost"
+        return ""
 
     # Repeats
 
@@ -170,31 +178,48 @@ class JobVerdict:
     # Acknowledgements
 
     def _is_overdue(self, pop: Exchange) -> bool:
-        """Return whether a pop stayed unacknowledged while its gateway served later writes.
+        """Return whether a pop stayed unacknowledged for longer than the cluster can explain.
 
-        These writes show how fast the cluster was. Without this check, a gateway could delay its
-        acknowledgements for as long as it likes, and its death would excuse all these repeats.
+        Without this check, a gateway could delay its acknowledgements for as long as it likes, and
+        its death would excuse all these repeats.
         """
         process, end_us = pop.socket.process, self._held_for(pop).end_us
         answers_us = [write.answered_us for write in self._writes_in_window(pop)]
-        due_us = min(max([_release_us(pop), *answers_us]), _next_pop_us(pop))
-        times_us = [process.awake_at(due_us) + SLACK_US]
-        for write in self._writes[process]:
-            if write.read_us >= times_us[-1] and write.outcome == "ok":
-                times_us.append(write.answered_us)
-        if len(times_us) <= ROUND_TRIPS or not pop.was_sent_in_good_faith:
+        due_us = process.awake_at(min(max([_release_us(pop), *answers_us]), _next_pop_us(pop)))
+        if not pop.was_sent_in_good_faith or end_us <= due_us + SLACK_US:
             return False
-        is_retried = self._had_trouble(process, pop.answered_us - DEADLINE_US, end_us)
-        retried_us = times_us[1] + DEADLINE_US * is_retried
-        return end_us > process.awake_at(max(times_us[ROUND_TRIPS], retried_us)) + SLACK_US
+        begin_us, late_us = pop.answered_us - DEADLINE_US, due_us + ACKNOWLEDGE_US
+        is_late = min(end_us, process.stop_us, process.ended_us) > late_us
+        if is_late and self._longest_wait_us(process, begin_us, late_us) < DEADLINE_US:
+            return True
+        is_retried = self._longest_wait_us(process, begin_us, end_us) > SLACK_US
+        return end_us > self._overtaken_us(process, due_us, is_retried=is_retried)
 
-    def _had_trouble(self, process: GatewayProcess, begin_us: float, end_us: float) -> bool:
-        """Return whether a request of this period may have had to wait for its deadline."""
-        return bool(self._observer.outage_us(process, begin_us, end_us)) or any(
-            write.answered_us > max(begin_us, write.read_us + SLACK_US)
+    def _overtaken_us(self, process: GatewayProcess, due_us: float, *, is_retried: bool) -> float:
+        """Return when later writes have shown that an acknowledgement could have been committed.
+
+        With ``is_retried``, an earlier acknowledgement may have had to wait for its deadline.
+        """
+        times_us = [due_us + SLACK_US]
+        for write in self._writes[process]:
+            is_confirmed = write.outcome == "ok" and write.purpose != "lookup"
+            if is_confirmed and write.read_us >= times_us[-1]:
+                times_us.append(write.answered_us)
+        if len(times_us) <= ROUND_TRIPS:
+            return NEVER
+        retried_us = times_us[1] + DEADLINE_US * is_retried
+        return process.awake_at(max(times_us[ROUND_TRIPS], retried_us)) + SLACK_US
+
+    def _longest_wait_us(self, process: GatewayProcess, begin_us: float, end_us: float) -> float:
+        """Return the longest wait of a job write in a period; infinity if there was an outage."""
+        if self._observer.outage_us(process, begin_us, end_us):
+            return NEVER
+        waits_us = (
+            write.answered_us - write.read_us
             for write in self._writes[process]
-            if write.read_us < end_us and write.socket.closed_us > begin_us
+            if write.read_us < end_us and min(write.answered_us, write.socket.closed_us) > begin_us
         )
+        return max(waits_us, default=0)
 
     def _held_for(self, pop: Exchange) -> HeldPop:
         """Return the time in which the store has kept the job of a reply."""
@@ -216,13 +241,14 @@ def _release_us(pop: Exchange) -> float:
 def _next_pop_us(pop: Exchange) -> float:
     """Return when the gateway read the next pop of the same connection."""
     exchanges = pop.socket.exchanges
-    return next((each.read_us for each in exchanges[exchanges.index(pop) + 1 :]), NEVER)
+    later = exchanges[exchanges.index(pop) + 1 :]
+    return next((each.read_us for each in later if each.purpose == "pop"), NEVER)
 
 
 def _may_be_dropped_record(write: Exchange, pop: Exchange) -> bool:
     """Return whether a write got no final reply before the pop's connection popped again.
 
-    An enqueue whose producer has given up or timed out counts only during a stop.
+    An enqueue or a lookup whose client has given up or timed out counts only during a stop.
     """
     reply = write.replies[-1] if write.replies else None
     if write.replies and not (isinstance(reply, ErrorReply) and reply.gives_up):
@@ -230,5 +256,5 @@ def _may_be_dropped_record(write: Exchange, pop: Exchange) -> bool:
     socket = write.socket
     is_stopping = socket.process.closing_us < write.answered_us
     has_given_up = socket.closed_us < NEVER or bool(write.replies)
-    is_exempt = write.purpose == "enqueue" and has_given_up and not is_stopping
+    is_exempt = write.purpose in {"enqueue", "lookup"} and has_given_up and not is_stopping
     return not is_exempt and min(write.answered_us, socket.closed_us) <= _next_pop_us(pop)

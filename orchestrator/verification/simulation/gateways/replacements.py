@@ -48,9 +48,12 @@ def replaced(cluster: SimulatedCluster, processes: Callable[[], list[GatewayProc
         for owner, name, value in _references()
         if id(value) in substitutes
     ]
-    changes.append((ZmqContext, "started", lambda _: None))
-    for log in map(logging.getLogger, ("raftcache.gateway", "raftcache.client")):
-        changes += [(log, "handlers", [_TraceHandler(running)]), (log, "propagate", False)]
+    log = logging.getLogger("raftcache")
+    changes += [
+        (ZmqContext, "started", lambda _: None),
+        (log, "handlers", [_TraceHandler(running)]),
+        (log, "propagate", False),
+    ]
     stack = ExitStack()
     for owner, name, substitute in changes:
         stack.callback(setattr, owner, name, getattr(owner, name))
@@ -109,7 +112,7 @@ class _TraceHandler(logging.Handler):
         self._running = running
 
     def emit(self, record: logging.LogRecord) -> None:
-        if (process := self._running()).loop.is_alive:
+        if record.name != "raftcache.node" and (process := self._running()).loop.is_alive:
             process.cluster.record.message(f"{process.gateway.name} logs: {record.getMessage()}")
             if record.exc_info:
                 process.loop.call_soon(_raise, record.exc_info[1])
