@@ -10,6 +10,12 @@ from orchestrator.verification.demo.lessons.planting import Edit, PlantingFailed
 
 __all__ = ["Bug", "Edit", "Planted", "PlantingFailed", "bug", "in_gateway"]
 
+_NOT_SIMULATED = (
+    "raftcache.gateway.transports",
+    *(f"raftcache.gateway.redis.{package}." for package in ("chunking", "pubsub", "scripts")),
+)
+"""The simulated clients of gateways use no TLS, large commands, subscriptions or scripts."""
+
 
 @dataclass(frozen=True)
 class Bug:
@@ -34,8 +40,8 @@ class Bug:
 
     @property
     def is_simulated(self) -> bool:
-        """Whether the simulator can notice it. The simulator runs no gateway."""
-        return self.area != "gateway"
+        """Whether the simulator runs the code that it changes."""
+        return not self.edits[0].target.startswith(_NOT_SIMULATED)
 
 
 def bug(name: str, rule: str, *edits: Edit, world: str = "swarm") -> Bug:

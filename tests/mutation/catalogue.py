@@ -13,6 +13,7 @@ from .bugs.consumer_groups import CONSUMER_GROUP_BUGS
 from .bugs.detection import DETECTION_BUGS
 from .bugs.elections import ELECTION_BUGS
 from .bugs.gateway_delivery import GATEWAY_DELIVERY_BUGS
+from .bugs.gateway_jobs import GATEWAY_JOB_BUGS
 from .bugs.gateway_retries import GATEWAY_RETRY_BUGS
 from .bugs.gateway_transactions import GATEWAY_TRANSACTION_BUGS
 from .bugs.gateway_workers import GATEWAY_WORKER_BUGS
@@ -43,6 +44,14 @@ def _in(world: str, bugs: Sequence[Bug]) -> Sequence[Bug]:
     return [replace(bug, world=world) if bug.world == SWARM else bug for bug in bugs]
 
 
+def _with_gateways(bugs: Sequence[Bug]) -> Sequence[Bug]:
+    """Return the bugs; those in the simulated parts of the gateway get the profile that runs it."""
+    return [
+        replace(bug, world="gateways") if bug.area == "gateway" and bug.is_simulated else bug
+        for bug in bugs
+    ]
+
+
 BUGS: Sequence[Bug] = (
     *ELECTION_BUGS,
     *REPLICATION_BUGS,
@@ -68,11 +77,12 @@ BUGS: Sequence[Bug] = (
     *_in("watch", WATCH_BUGS),
     *_in("overload", RETRY_BUGS),
     *_in("bounded", BOUND_BUGS),
-    *GATEWAY_RETRY_BUGS,
-    *GATEWAY_DELIVERY_BUGS,
-    *GATEWAY_TRANSACTION_BUGS,
-    *WAITING_BUGS,
-    *GATEWAY_WORKER_BUGS,
+    *_with_gateways(GATEWAY_RETRY_BUGS),
+    *_with_gateways(GATEWAY_DELIVERY_BUGS),
+    *_with_gateways(GATEWAY_TRANSACTION_BUGS),
+    *_with_gateways(WAITING_BUGS),
+    *_with_gateways(GATEWAY_WORKER_BUGS),
+    *_with_gateways(GATEWAY_JOB_BUGS),
     *SIMULATOR_BUGS,
 )
 

@@ -68,7 +68,7 @@ def hunt_by_tests(bug: Bug, hint: str = "") -> str:
     """
     exists = hint and (ROOT / "tests" / hint.partition("::")[0]).exists()
     markers = "not (slow or hypothesis)"
-    if bug.is_simulated:  # Many tests of the gateway need its processes.
+    if bug.area != "gateway":  # Many tests of the gateway need its processes.
         markers += " and not processes"
     with PytestServer() as server:
         if exists and server.run_tests(bug, f"tests/{hint}") == hint:

@@ -4,7 +4,8 @@ import json
 
 from orchestrator.verification.simulation.nemesis.all_faults import KINDS
 from orchestrator.verification.simulation.nemesis.injector import FaultInjector
-from orchestrator.verification.simulation.run import run_seed
+from orchestrator.verification.simulation.profile import CALM
+from orchestrator.verification.simulation.run import RunOptions, run_seed
 
 
 def run_and_check(seed, options):
@@ -20,3 +21,22 @@ def faults_on(cluster, name):
     faults = FaultInjector(cluster, 1, KINDS)
     faults.some_node = lambda _: name
     return faults
+
+
+def with_gateways(**changes):
+    """Return the options of a short run with two gateways, all kinds of clients, and no faults."""
+    usual = {
+        "gateways": 2,
+        "cache_clients": 2,
+        "workers": ["record", "record", "pop", "move", "group"],
+        "think_us": [0, 600_000],
+        "faults": [],
+        "fault_pause_us": [1_000_000, 3_000_000],
+        "away_us": [10_000, 800_000],
+        "faulty_ms": 8_000,
+        "aims": [],
+        "aim_effects": ["kill_gateway"],
+        "value_bytes": 0,
+        "cache_bytes": CALM.cache_bytes,
+    }
+    return RunOptions(profile="gateways", changes=usual | changes)

@@ -27,7 +27,15 @@ from .helpers import run_and_check
 
 SHORTER = RunOptions(changes={"events": 2_000})
 WITH_LEARNERS = ("learners", "learners_read_lease", "learners_real_time")
-TESTED_ELSEWHERE = {"swarm", "no_faults", "watch", "overload", "bounded", "consumer_groups"}
+TESTED_ELSEWHERE = {
+    "swarm",
+    "no_faults",
+    "watch",
+    "overload",
+    "bounded",
+    "consumer_groups",
+    "gateways",
+}
 
 
 @pytest.mark.parametrize("seed", range(1, 1 + scaled(60)))

@@ -18,6 +18,8 @@ from orchestrator.verification.simulation.run import Outcome, RunOptions, run_se
 from tests.mutation.bug import Planted
 from tests.mutation.catalogue import bug_named
 
+from .helpers import with_gateways
+
 Captured = pytest.CaptureFixture[str]
 OS_SEED = 4
 """A seed that draws the durability `os`."""
@@ -167,3 +169,36 @@ def test_lost_worker_fails_the_run(capsys: Captured, monkeypatch: pytest.MonkeyP
     output = capsys.readouterr()
     assert "seed 7: its worker process died: exit code -9" in output.err
     assert "FAILED: 1, seeds 7" in output.out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seeds", [("--seed", "1"), ("--seeds", "2")])
+def test_a_run_with_gateways_counts_the_allowed_repeats(capsys: Captured, seeds) -> None:
+    changes = json.dumps(with_gateways(faults=["kill_gateway"], faulty_ms=15_000).changes)
+
+    assert main(["simulate", *seeds, "--profile", "gateways", "--with", changes]) == 0
+
+    printed = capsys.readouterr().out
+    assert re.search(r"^jobs: \d+$", printed, re.MULTILINE)
+    assert re.search(r"^ +\d+  allowed repeat: the gateway died$", printed, re.MULTILINE)
+
+
+@pytest.mark.parametrize(
+    ("profile", "changes", "message"),
+    [
+        ("swarm", {"faults": ["kill_gateway"]}, "need a gateway"),
+        ("gateways", {"gateways": 0}, "need a gateway"),
+        ("gateways", {"gateways": 3}, "<= 2"),
+        ("gateways", {"workers": ["celery"]}, "no worker 'celery'"),
+        ("gateways", {"aims": ["vote.before_write"]}, "no aim 'vote.before_write'"),
+        ("gateways", {"aim_effects": ["crash"]}, "no fault 'crash'"),
+        ("gateways", {"eviction": "allkeys-lru"}, "allows no evictions"),
+        ("gateways", {"narrow": True}, "need the shipped limits"),
+    ],
+)
+def test_settings_that_do_not_fit_gateways_are_refused(
+    capsys: Captured, profile, changes, message
+) -> None:
+    assert main(["simulate", "--profile", profile, "--with", json.dumps(changes)]) == 64
+
+    assert message in capsys.readouterr().err
