@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from random import Random
 from types import SimpleNamespace
-from typing import Any, Final
+from typing import Any, Final, TypeVarTuple
 
 from ..world.scheduler import Scheduler
 
@@ -18,6 +18,7 @@ ITERATION_US: Final = (1, 40)
 """How long an iteration takes. Input can arrive between any two iterations."""
 CANCELLATIONS_MAX: Final = 1_000
 """How often a task is cancelled at the end of a run. It may begin to clean up each time."""
+_Arguments = TypeVarTuple("_Arguments")
 
 
 class _Task(asyncio.Task[Any]):
@@ -115,6 +116,8 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         if self.is_paused or not self.is_alive:
             return
         self._iterate()
+        if isinstance(self._failure, AssertionError):  # It says itself what was violated.
+            raise self._failure
         if self._failure is not None:
             raise AssertionError(f"no callback raises: {self._failure!r}") from self._failure
         if self._ready or self._input:
@@ -146,9 +149,11 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         """Return the virtual time in seconds."""
         return monotonic_seconds(self._scheduler)
 
-    def add_reader(self, fd: Any, callback: Any, *_: Any, **_options: Any) -> None:
+    def add_reader(
+        self, fd: Any, callback: Callable[[*_Arguments], Any], *args: *_Arguments
+    ) -> None:
         """Call a function whenever a descriptor is signalled."""
-        self._readers[fd] = callback
+        self._readers[fd] = lambda: callback(*args)
 
     def remove_reader(self, fd: Any) -> bool:
         """Stop calling the function of a descriptor."""
