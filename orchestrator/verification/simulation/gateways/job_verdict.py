@@ -208,7 +208,9 @@ class JobVerdict:
         if len(times_us) <= ROUND_TRIPS:
             return NEVER
         retried_us = times_us[1] + DEADLINE_US * is_retried
-        return process.awake_at(max(times_us[ROUND_TRIPS], retried_us)) + SLACK_US
+        end_us = max(times_us[ROUND_TRIPS], retried_us) + SLACK_US
+        # A few writes can slip through between two outages, while the gateway pauses to retry.
+        return NEVER if self._observer.outage_us(process, times_us[1], end_us) else end_us
 
     def _longest_wait_us(self, process: GatewayProcess, begin_us: float, end_us: float) -> float:
         """Return the longest wait of a job write in a period; infinity if there was an outage."""
