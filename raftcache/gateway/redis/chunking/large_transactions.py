@@ -173,7 +173,7 @@ class LargeTransaction:
         """Whether the latest writes came from a worker, or a worker is about to write."""
         if kind := self._fields.get("job_write"):
             return kind == "worker"
-        return self._writes and any(caller.worker.is_working for caller in self._context.callers)
+        return self._writes and any(caller.worker.is_recognized for caller in self._context.callers)
 
     async def run(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:
         """Begin, await ``body``, and commit."""

@@ -102,7 +102,7 @@ class UnansweredWrites:
 
     @property
     def _has_begun_writes(self) -> bool:
-        names = _NOT_POPS if self._caller.worker.is_working and not self._is_blocked else _WRITES
+        names = _NOT_POPS if self._caller.worker.is_recognized and not self._is_blocked else _WRITES
         return self._is_running_job_commands and self._client.meter.has_begun(names)
 
     @property
@@ -128,5 +128,5 @@ class UnansweredWrites:
         the second connection of an unknown library for a producer. So a stop, which drops writes
         only if the cluster has a problem, makes no exception for producers.
         """
-        if self._caller.worker.is_working or self._kept_pops.is_stopping:
+        if self._caller.worker.is_recognized or self._kept_pops.is_stopping:
             self._kept_pops.on_dropped(self._arrivals)

@@ -22,11 +22,6 @@ class WorkerState:
         self.lacks_space = False
         """Whether the client's next retry waits for space, and not for a quorum."""
 
-    @property
-    def is_working(self) -> bool:
-        """Whether the client is a worker, or a scheduler that has yet to requeue its due jobs."""
-        return self.is_recognized or self.removed_from is not None
-
     def recognize(self) -> None:
         """Treat the client as a worker from now on."""
         self.is_recognized = True

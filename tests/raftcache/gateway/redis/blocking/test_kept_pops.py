@@ -358,6 +358,20 @@ def test_only_a_write_of_a_worker_that_times_out_repeats_a_job(
     assert await_outcome(cluster) == is_requeued
 
 
+def test_a_producer_that_has_cancelled_a_delayed_job_repeats_no_job(cluster):
+    worker, producer = take_job(cluster), cluster.connect(JOBS)
+    run(producer, "ZADD later 1 job")
+    run(producer, "ZREM later job")
+    begin_outage(cluster)
+    send(producer, "LPUSH sent job")
+
+    give_up(cluster, producer)
+    worker.close()
+    cluster.recover()
+
+    assert not await_outcome(cluster)
+
+
 def test_the_first_record_of_a_connection_shows_that_it_is_a_workers(cluster):
     take_job(cluster)
     new = cluster.connect(JOBS)
