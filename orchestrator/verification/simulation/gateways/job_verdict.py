@@ -118,6 +118,8 @@ class JobVerdict:
         last = [pop for pop in self._handouts[job.name] if self._held_for(pop) is held[-1]]
         if not last or held[-1].end_us < _release_us(pop := last[-1]):
             return ""
+        if held[-1].has_ended_with_session:  # Only an acknowledged pop may be lost.
+            return ""
         if not pop.is_received:
             return "the connection broke after the reply had left" * pop.was_sent_in_good_faith
         record = job.records[pop]

@@ -43,6 +43,10 @@ CASES = {
         edit(f"{POPS}.keep", "is_delivered and not self.drops", "False"),
         AT_RECORDS,
     ),
+    "was lost": (  # Nor does a late record excuse a job that the end of a session has dropped.
+        edit(f"{POPS}.pop", '"drop": self.drops', '"drop": True'),
+        {**AT_RECORDS, "faults": ["kill_gateway"]},
+    ),
     "a job ran twice": (
         edit(
             "blocking.kept_pops:KeptPops._acknowledge_answered",
