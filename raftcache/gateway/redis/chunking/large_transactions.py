@@ -170,10 +170,11 @@ class LargeTransaction:
 
     @property
     def is_of_worker(self) -> bool:
-        """Whether the latest writes came from a worker, or a worker is about to write."""
+        """Whether the latest writes, or else the client, belong to a worker or a scheduler."""
         if kind := self._fields.get("job_write"):
             return kind == "worker"
-        return self._writes and any(caller.worker.is_recognized for caller in self._context.callers)
+        workers = (caller.worker for caller in self._context.callers if self._writes)
+        return any(worker.is_recognized or worker.removed_from is not None for worker in workers)
 
     async def run(self, body: Callable[["LargeTransaction"], Awaitable[_T]]) -> _T:
         """Begin, await ``body``, and commit."""

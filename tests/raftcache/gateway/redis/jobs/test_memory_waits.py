@@ -121,6 +121,20 @@ def test_every_form_of_a_producers_write_is_refused_on_a_full_disk(cluster, wire
     assert b"no_space" in run(wire, WRITES[form][0])[-1]
 
 
+@pytest.mark.slow
+def test_a_scheduler_waits_if_a_full_disk_refuses_to_begin_its_large_transaction(cluster, wire):
+    run(wire, "ZADD later 1 job")
+    run(wire, "ZREM later job")
+    cluster.forget_requests()
+    cluster.answer(is_write, FULL_DISKS["this release"])
+    count = send(wire, WRITES["large transaction"][0])
+    wait_until(lambda: sum(each.get("step") == "begin" for each in cluster.writes) > 2, "a retry")
+
+    cluster.recover()
+
+    assert read(wire, count)[-1].startswith(b"*10100")
+
+
 def test_a_full_disk_does_not_make_the_gateway_send_kinds_to_old_nodes(cluster, wire):
     """The nodes of 0.3.0 would refuse these writes even after the disk has space again."""
     cluster.answer(adds_line, FULL_DISKS["1.0.0"])
