@@ -20,7 +20,7 @@ import math
 from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass
-from itertools import accumulate
+from itertools import accumulate, takewhile
 from time import monotonic
 from typing import Final, NamedTuple, Protocol
 
@@ -57,9 +57,7 @@ class KeptPop:
     link: Link
     window_start: float
     window_end: float = math.inf
-    timer: asyncio.TimerHandle | None = None
-    """Releases the pop, or ends the window of a released pop."""
-    is_released: bool = False
+    release_at: float = math.inf
 
 
 class KeptPops:
@@ -77,6 +75,10 @@ class KeptPops:
         self._resolve = resolve
         self._pops: dict[Link, KeptPop] = {}
         """The last delivered pop of each connection."""
+        self._unreleased: dict[Link, KeptPop] = {}
+        """The pops that are not released yet, oldest first."""
+        self._timer: asyncio.TimerHandle | None = None
+        """Releases the oldest pop. Most pops are soon acknowledged, so they have no timers."""
         self._released: dict[KeptPop, None] = {}
         """The pops whose windows have ended."""
         self._last_dropped_at = -math.inf
@@ -90,9 +92,12 @@ class KeptPops:
         if self._last_dropped_at > pop.window_start:
             self._resolve(pop.number, False)
             return
-        self._pops[pop.link] = pop
-        seconds = 0 if self.is_stopping else seconds
-        pop.timer = asyncio.get_running_loop().call_later(seconds, self.release, pop.link)
+        self._pops[pop.link] = self._unreleased[pop.link] = pop
+        pop.release_at = monotonic() + seconds
+        if self.is_stopping:
+            self.release(pop.link)
+        elif self._timer is None or pop.release_at < self._timer.when():
+            self._set_timer(pop.release_at)
 
     def acknowledge(self, link: Link) -> None:
         """Acknowledge the pop of a connection that pops again, if there is such a pop."""
@@ -101,15 +106,10 @@ class KeptPops:
 
     def release(self, link: Link) -> None:
         """Release the pop of a connection, if there is such a pop."""
-        pop = self._pops.get(link)
-        if pop is None or pop.is_released:
-            return
-        assert pop.timer is not None, "a delivered pop has a timer"
-        pop.is_released = True
-        pop.timer.cancel()
-        # A record may have reached the host without being read yet, as after a pause of the
-        # process. The event loop reads its sockets before it runs this timer.
-        pop.timer = asyncio.get_running_loop().call_later(0, self._end_window, pop)
+        if pop := self._unreleased.pop(link, None):
+            # A record may have reached the host without being read yet, as after a pause of the
+            # process. The event loop reads its sockets before it runs this timer.
+            asyncio.get_running_loop().call_later(0, self._end_window, pop)
 
     def release_all(self) -> None:
         """Release all pops, also those that are delivered later, because the gateway stops."""
@@ -124,7 +124,22 @@ class KeptPops:
             if pop.window_start <= arrivals.last and arrivals.first <= pop.window_end:
                 self._finish(pop, is_acknowledged=False)
 
+    def _set_timer(self, moment: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_at(moment, self._release_due, moment)
+
+    def _release_due(self, moment: float) -> None:
+        self._timer = None
+        now = max(moment, monotonic())  # A timer may run slightly early.
+        for pop in list(takewhile(lambda pop: pop.release_at <= now, self._unreleased.values())):
+            self.release(pop.link)
+        if oldest := next(iter(self._unreleased.values()), None):
+            self._set_timer(oldest.release_at)
+
     def _end_window(self, pop: KeptPop) -> None:
+        if self._pops.get(pop.link) is not pop:  # It was acknowledged or requeued meanwhile.
+            return
         pop.window_end = monotonic()
         self._released[pop] = None
         if not self._is_checking:
@@ -152,8 +167,7 @@ class KeptPops:
                 self._finish(pop, is_acknowledged=True)
 
     def _finish(self, pop: KeptPop, *, is_acknowledged: bool) -> None:
-        assert pop.timer is not None, "a delivered pop has a timer"
-        pop.timer.cancel()
         del self._pops[pop.link]
+        self._unreleased.pop(pop.link, None)
         self._released.pop(pop, None)
         self._resolve(pop.number, is_acknowledged)

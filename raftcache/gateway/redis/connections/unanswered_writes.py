@@ -4,9 +4,9 @@ The pops of all connections wait for these writes (:mod:`..blocking.kept_pops`).
 parsed yet counts as a write if it waits for an earlier command. Input behind a blocked pop or a
 withheld command does not: its client can't expect a reply soon, so it is not recording a job.
 
-A worker's other commands delay the pops too, and a stop that drops them requeues the jobs. Huey
-reads whether its task is revoked, and redis-py may send ``PING`` before a record. A worker that
-gets no reply to such a command abandons its job.
+Reads delay the pops too, and a stop that drops them requeues the jobs. Huey reads whether its task
+is revoked, and redis-py may send ``PING`` before a record. A worker that gets no reply to such a
+command abandons its job. A read only waits while the acknowledgement would have to wait as well.
 
 Every command passes through this class, so it only notes times, and examines the commands when a
 pop is released or a command fails. It knows the first and the last arrival of the unanswered input,
@@ -102,7 +102,7 @@ class UnansweredWrites:
 
     @property
     def _has_begun_writes(self) -> bool:
-        names = _NOT_POPS if self._caller.worker.is_recognized and not self._is_blocked else _WRITES
+        names = _WRITES if self._is_blocked else _NOT_POPS
         return self._is_running_job_commands and self._client.meter.has_begun(names)
 
     @property

@@ -391,6 +391,7 @@ def test_the_first_record_of_a_connection_shows_that_it_is_a_workers(cluster):
         (False, "RPUSH taken 1"),
         (True, "HMGET revoked a"),
         (True, "PING"),
+        (False, "PING"),
     ],
 )
 def test_a_stop_requeues_a_job_whose_worker_may_wait_for_a_reply(cluster, is_worker, text):
@@ -410,16 +411,29 @@ def test_a_stop_requeues_a_job_whose_worker_may_wait_for_a_reply(cluster, is_wor
     assert "jobs" in cluster.names
 
 
-@pytest.mark.parametrize("is_worker", [False, True])
-def test_a_pop_waits_for_the_read_of_a_worker_only(cluster, recorder, is_worker):
+def test_a_pop_waits_for_a_read(cluster):
     worker = take_job(cluster)
     cluster.delay(mentions("revoked"))
-    send(recorder if is_worker else cluster.connect(JOBS), "HMGET revoked a")
+    send(cluster.connect(JOBS), "HMGET revoked a")
     cluster.await_delayed()
 
     give_up(cluster, worker)
 
-    assert count_kept_after_checks(cluster) == is_worker
+    assert count_kept_after_checks(cluster) == 1
+
+
+def test_each_pop_is_released_at_its_own_time(cluster, monkeypatch):
+    monkeypatch.setattr(unacknowledged, "KEEP_SECONDS", 1_000)
+    first = take_job(cluster)
+    for _ in range(2):
+        cluster.advance(300)
+        take_job(cluster)
+    send(first, "BLPOP none 0")  # The pop for which the timer was set is gone.
+
+    for seconds, count in ((600, 2), (200, 1), (300, 0)):
+        cluster.advance(seconds)
+        wait_until(lambda count=count: count_kept(cluster) <= count)
+        assert count_kept_after_checks(cluster) == count
 
 
 def test_a_job_is_requeued_if_client_kill_drops_its_record(cluster, recorder):
