@@ -28,7 +28,7 @@ from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.links import Link
 
 CHECK_SECONDS: Final = 0.05
-"""How often the released pops are checked while any of them has to wait."""
+"""How often pops are released by their time, and checked while they wait for writes."""
 
 
 class Arrivals(NamedTuple):
@@ -135,7 +135,8 @@ class KeptPops:
         for pop in list(takewhile(lambda pop: pop.release_at <= now, self._unreleased.values())):
             self.release(pop.link)
         if oldest := next(iter(self._unreleased.values()), None):
-            self._set_timer(oldest.release_at)
+            # Pops that are released together are acknowledged in one commit.
+            self._set_timer(max(oldest.release_at, now + CHECK_SECONDS))
 
     def _end_window(self, pop: KeptPop) -> None:
         if self._pops.get(pop.link) is not pop:  # It was acknowledged or requeued meanwhile.
