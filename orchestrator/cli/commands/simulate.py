@@ -355,6 +355,8 @@ def _report_failure(call: CommandCall, failed: Outcome, options: RunOptions) -> 
     call.console.say(f"  {world_in_words(found.options, failed.seed)}")
     faults = ", ".join(f"{number} {kind}" for number, kind in found.outcome.strikes)
     call.console.say(f"  faults: {faults or 'none'}")
+    if found.outcome.profile.aims:
+        _say_counts(call.console, "  all faults, with those at aims", found.outcome.faults)
     _say_failure(call.console, found.outcome, found.options)
     return found
 
@@ -377,7 +379,7 @@ def _say_allowed(console: Console, counts: dict[str, int]) -> None:
     """Print how many jobs were lost, repeated or delayed for each cause that allows it."""
     if "jobs" in counts:
         allowed = {name: count for name, count in counts.items() if name.startswith(ALLOWED)}
-        console.say(f"jobs: {counts['jobs']:,}{'' if allowed else ', none lost or repeated'}")
+        console.say(f"jobs: {counts['jobs']:,}, allowed exceptions: {sum(allowed.values()):,}")
         for name, count in sorted(allowed.items()):
             console.say(f"  {count:>9,}  {name}")
 

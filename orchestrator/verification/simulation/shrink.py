@@ -59,6 +59,9 @@ class Shrunk:
         self._try_first("events", [events // 8, events // 4, events // 2])
         self._drop("points")
         self._drop("aims")
+        for effect in sorted(set(self.outcome.profile.aim_effects)):
+            if self.outcome.profile.aims and len(self.outcome.profile.aim_effects) > 1:
+                self._try({"aim_effects": [effect]})
         self._drop("strikes")
         if not self.outcome.strikes:
             self._try({"faults": []})

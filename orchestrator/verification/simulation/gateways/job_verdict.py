@@ -20,8 +20,9 @@ from .redis_client import DEADLINE_US
 
 ALLOWED: Final = "allowed "
 """The names of the counters of allowed losses, repeats and delays begin like this."""
-GRACE_US: Final = 1_000
-"""How much longer a gateway may wait for records, so that it reads those that have arrived."""
+GRACE_US: Final = 30_000
+"""A gateway may wait twice this much longer for records: it releases pops in batches, and first
+reads the records that have arrived."""
 DRAIN_LEFT_US: Final = 990_000
 """A stopping gateway gives the worker of its last job a second to record it."""
 OUTAGE_US: Final = 2_000_000
@@ -70,8 +71,17 @@ class JobVerdict:
         """End the trace with what has happened to a job, which may have been long ago."""
         pops = dict.fromkeys(self._handouts[job.name] + job.runs)
         exchanges = (*job.enqueues, *pops, *job.records.values())
-        for part in (*sorted(exchanges, key=lambda each: each.sent_us), *self._held[job.name]):
-            self._record.message(f"{job.name}: {part}")
+        story = [(min(each.answered_us, each.socket.closed_us), str(each)) for each in exchanges]
+        for pop in self._held[job.name]:
+            end = (
+                "ended with its session"
+                if pop.has_ended_with_session
+                else "was acknowledged or requeued"
+            )
+            story.append((pop.begin_us, f"a pop was committed at {pop.begin_us}"))
+            story.append((pop.end_us, f"the pop {end} at {pop.end_us}"))
+        for _, line in sorted(story):
+            self._record.message(f"{job.name}: {line}".replace(f" {NEVER}", " never"))
 
     def _read_sockets(self, process: GatewayProcess) -> None:
         sockets = [each for each in process.loop.sockets if isinstance(each, ClientSocket)]

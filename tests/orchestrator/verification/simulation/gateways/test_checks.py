@@ -44,7 +44,7 @@ CASES = {
         AT_RECORDS,
     ),
     "was lost": (  # Nor does a late record excuse a job that the end of a session has dropped.
-        edit(f"{POPS}.pop", '"drop": self.drops', '"drop": True'),
+        edit(f"{POPS}.pop", "self.drops", "True"),
         {**AT_RECORDS, "faults": ["kill_gateway"]},
     ),
     "a job ran twice": (
