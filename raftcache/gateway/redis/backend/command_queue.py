@@ -62,8 +62,12 @@ class Lane(enum.Enum):
     """Operations that need the read and delete limits of a request for themselves."""
 
 
-class Entry(msgspec.Struct, gc=False):
-    """Operations that are executed in order and atomically."""
+class Entry(msgspec.Struct):
+    """Operations that are executed in order and atomically.
+
+    The garbage collector must track entries: the traceback of an error that ``deliver`` has stored
+    refers back to the entry.
+    """
 
     operations: list[Operation]
     count: int

@@ -1,9 +1,11 @@
 """When the workers' reserve is used up or a disk is full, every write of a worker waits."""
 
+import gc
 import socket
 
 import pytest
 
+from raftcache.errors import RequestError
 from tests.support.fake_node import refusal
 from tests.support.redis_cluster import JOBS, has_reply, is_write, read, run, send
 from tests.support.waiting import wait_until
@@ -143,6 +145,22 @@ def test_a_full_disk_does_not_make_the_gateway_send_kinds_to_old_nodes(cluster, 
 
     assert wire.ask("RPUSH", "log", "other") == ONE
     assert not kinds(cluster)
+
+
+@pytest.mark.slow
+def test_the_attempts_of_a_waiting_write_leave_nothing_in_memory(cluster, wire):
+    def count_errors():
+        gc.collect()
+        return sum(issubclass(type(each), RequestError) for each in gc.get_objects())
+
+    run(wire, "LPOP queue")
+    start_waiting(cluster, wire, "RPUSH log line")
+    before = count_errors()
+
+    for _ in range(30):
+        cluster.advance(1)
+
+    assert count_errors() < before + 10
 
 
 @pytest.mark.slow
