@@ -153,7 +153,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
     gateways: Annotated[int, msgspec.Meta(ge=0, le=2)] = 0
     """How many Redis gateways run in front of the nodes. The next fields need at least one."""
-    cache_clients: int = 0
+    cache_clients: Annotated[int, msgspec.Meta(ge=0)] = 0
     """How many Redis clients use a cache database."""
     workers: tuple[str, ...] = ()
     """The model of each worker; see ``gateways.job_clients``. Each model has one producer."""

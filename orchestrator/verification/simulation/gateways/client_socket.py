@@ -49,7 +49,7 @@ class Exchange:
     output: bytes = b""
     replies: list[Any] = field(default_factory=list)
     """Empty until the gateway has written all replies."""
-    was_sent_in_good_faith: bool = False
+    has_left_host: bool = False
     """Whether the replies left the host before it could know of the connection's end."""
     is_received: bool = False
 
@@ -206,7 +206,7 @@ class ClientSocket(asyncio.Transport):
         self.unsent_bytes += len(data) if self.is_stalled else 0
         if exchange.replies:
             exchange.answered_us = self._scheduler.now_us
-            exchange.was_sent_in_good_faith = self.closed_us == NEVER and not self.is_stalled
+            exchange.has_left_host = self.closed_us == NEVER and not self.is_stalled
             if not self.is_stalled:
                 self._send(self._to_client, partial(self._receive, exchange))
 

@@ -131,7 +131,7 @@ class JobVerdict:
         if held[-1].has_ended_with_session:  # Only an acknowledged pop may be lost.
             return ""
         if not pop.is_received:
-            return "the connection broke after the reply had left" * pop.was_sent_in_good_faith
+            return "the connection broke after the reply had left" if pop.has_left_host else ""
         record = job.records[pop]
         if record.read_us == NEVER and (record.socket.is_broken or record.socket.is_stalled):
             return "the connection of the record broke before the gateway read it"
@@ -140,7 +140,7 @@ class JobVerdict:
             return "the worker's socket timed out or broke during its lookup"
         was_cut_short = pop.socket.process.closing_us < pop.answered_us + DRAIN_LEFT_US
         is_late = record.arrived_us >= _release_us(pop) and not was_cut_short
-        return "the record did not arrive in time, and failed" * is_late
+        return "the record did not arrive in time, and failed" if is_late else ""
 
     def _why_stored(self, job: Job) -> str:
         """Return why a job may wait among the started jobs without having run."""
@@ -163,7 +163,7 @@ class JobVerdict:
             if job.queue != "move" and self._allow("repeat", self._why_requeued(pop)):
                 continue
             copies -= 1
-            if not self._allow("repeat", "the producer retried" * (copies > 0)):
+            if not self._allow("repeat", "the producer retried" if copies > 0 else ""):
                 yield "a job ran twice"
 
     def _why_requeued(self, pop: Exchange) -> str:
@@ -198,7 +198,7 @@ class JobVerdict:
         process, end_us = pop.socket.process, self._held_for(pop).end_us
         answers_us = [write.answered_us for write in self._writes_in_window(pop)]
         due_us = process.awake_at(min(max([_release_us(pop), *answers_us]), _next_pop_us(pop)))
-        if not pop.was_sent_in_good_faith or end_us <= due_us + SLACK_US:
+        if not pop.has_left_host or end_us <= due_us + SLACK_US:
             return False
         begin_us, late_us = pop.answered_us - DEADLINE_US, due_us + ACKNOWLEDGE_US
         is_late = min(end_us, process.stop_us, process.ended_us) > late_us

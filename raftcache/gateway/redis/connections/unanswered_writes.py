@@ -63,11 +63,11 @@ class UnansweredWrites:
     @property
     def is_idle(self) -> bool:
         """Whether the connection can have no unanswered write until more input arrives."""
-        return not (self._has_input() or self._has_begun_writes)
+        return not (self._has_input() or self._has_begun_commands)
 
     def unanswered(self) -> Arrivals | None:
         """Return when the unanswered job writes have arrived; None if there is no such write."""
-        return self._arrivals if self._has_begun_writes or self._has_queued_writes else None
+        return self._arrivals if self._has_begun_commands or self._has_queued_writes else None
 
     def on_answered(self, buffered_bytes: int) -> None:
         """Advance ``first_arrival``, because only the parser's ``buffered_bytes`` are unanswered.
@@ -84,7 +84,7 @@ class UnansweredWrites:
     def on_failed(self) -> None:
         """Note that the gateway has stopped waiting for the outcome of the running commands."""
         is_stopping = self._kept_pops.is_stopping
-        if self._has_begun_writes and (is_stopping or self._client.meter.has_begun(_WRITES)):
+        if self._has_begun_commands and (is_stopping or self._client.meter.has_begun(_WRITES)):
             self._report_dropped()
 
     def on_closed(self) -> None:
@@ -101,7 +101,7 @@ class UnansweredWrites:
         return Arrivals(self.first_arrival, self._caller.sent_at)
 
     @property
-    def _has_begun_writes(self) -> bool:
+    def _has_begun_commands(self) -> bool:
         names = _WRITES if self._is_blocked else _NOT_POPS
         return self._is_running_job_commands and self._client.meter.has_begun(names)
 

@@ -179,7 +179,7 @@ def test_a_run_with_gateways_counts_the_allowed_repeats(capsys: Captured, seeds)
     assert main(["simulate", *seeds, "--profile", "gateways", "--with", changes]) == 0
 
     printed = capsys.readouterr().out
-    assert re.search(r"^jobs: \d+$", printed, re.MULTILINE)
+    assert re.search(r"^jobs: \d+, allowed exceptions: [1-9]", printed, re.MULTILINE)
     assert re.search(r"^ +\d+  allowed repeat: the gateway died$", printed, re.MULTILINE)
 
 
