@@ -11,6 +11,7 @@ the time of their arrival:
 3. A released pop is acknowledged once the job writes that arrived in its window are answered.
 4. If the gateway drops one of these writes, and that write may be a record, the job is requeued.
 
+``connections.unanswered_writes`` decides which commands count as such writes; reads can count too.
 An acknowledgement can therefore never overtake a record, whatever delays the record. The rule needs
 no request, and does not have to know why a write waits.
 """

@@ -170,7 +170,11 @@ class LargeTransaction:
 
     @property
     def is_of_worker(self) -> bool:
-        """Whether the latest writes, or else the client, belong to a worker or a scheduler."""
+        """Whether the latest writes, or else the client, belong to a worker or a scheduler.
+
+        Before its first write, a producer that has cancelled a delayed job looks like a scheduler.
+        It then waits instead of failing, which is safer than losing the jobs of a scheduler.
+        """
         if kind := self._fields.get("job_write"):
             return kind == "worker"
         workers = (caller.worker for caller in self._context.callers if self._writes)

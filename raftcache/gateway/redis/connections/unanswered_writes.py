@@ -3,6 +3,7 @@
 The pops of all connections wait for these writes (:mod:`..blocking.kept_pops`). Input that is not
 parsed yet counts as a write if it waits for an earlier command. Input behind a blocked pop or a
 withheld command does not: its client can't expect a reply soon, so it is not recording a job.
+Neither is a client that subscribes, or whose commands wait until it reads its earlier replies.
 
 Reads delay the pops too, and a stop that drops them requeues the jobs. Huey reads whether its task
 is revoked, and redis-py may send ``PING`` before a record. A worker that gets no reply to such a
@@ -29,7 +30,10 @@ _WRITES: Final = frozenset(
     if row.writes and row.name not in POPS and "pubsub" not in row.flags
 ) | {"eval", "evalsha"}
 """The commands that can record a job. A pop takes another job, and a message is not stored."""
-_NOT_POPS: Final = KNOWN_NAMES - POPS
+_SUBSCRIBING: Final = {
+    row.name for row in COMMANDS.values() if "pubsub" in row.flags and not row.writes
+}
+_WRITES_AND_READS: Final = KNOWN_NAMES - POPS - _SUBSCRIBING
 
 
 class UnansweredWrites:
@@ -37,6 +41,7 @@ class UnansweredWrites:
 
     ``has_input`` returns whether the parser has any input, even an incomplete command.
     ``has_queued_input`` returns whether it has input that waits for an earlier command.
+    ``is_stalled`` returns whether nothing runs until the client reads its replies.
     """
 
     def __init__(
@@ -45,6 +50,7 @@ class UnansweredWrites:
         pipeline: Pipeline,
         has_input: Callable[[], bool],
         has_queued_input: Callable[[], bool],
+        is_stalled: Callable[[], bool],
     ) -> None:
         self.first_arrival = 0.0
         """When the oldest unanswered input has arrived, or a little earlier."""
@@ -56,6 +62,7 @@ class UnansweredWrites:
         self._pipeline = pipeline
         self._has_input = has_input
         self._has_queued_input = has_queued_input
+        self._is_stalled = is_stalled
         self._checkpoint = (0, 0.0)
         """An earlier value of ``received_bytes``, and when the last of these bytes arrived."""
         self._is_closed = False
@@ -66,7 +73,7 @@ class UnansweredWrites:
         return not (self._has_input() or self._has_begun_commands)
 
     def unanswered(self) -> Arrivals | None:
-        """Return when the unanswered job writes have arrived; None if there is no such write."""
+        """Return when the unanswered writes and reads have arrived; None if there are none."""
         return self._arrivals if self._has_begun_commands or self._has_queued_writes else None
 
     def on_answered(self, buffered_bytes: int) -> None:
@@ -102,7 +109,7 @@ class UnansweredWrites:
 
     @property
     def _has_begun_commands(self) -> bool:
-        names = _WRITES if self._is_blocked else _NOT_POPS
+        names = _WRITES if self._is_blocked else _WRITES_AND_READS
         return self._is_running_job_commands and self._client.meter.has_begun(names)
 
     @property
@@ -117,9 +124,10 @@ class UnansweredWrites:
 
     @property
     def _is_running_job_commands(self) -> bool:
-        """Whether the commands are in a job database, and are not withheld."""
+        """Whether the commands are in a job database, and are neither withheld nor stalled."""
         withheld = self._client.gateway.backend.drain.withheld_clients
-        return bool(self._pipeline.callers) and self._client.id not in withheld
+        is_job_database = bool(self._pipeline.callers)
+        return is_job_database and self._client.id not in withheld and not self._is_stalled()
 
     def _report_dropped(self) -> None:
         """Requeue the jobs that the dropped writes may have recorded.

@@ -295,6 +295,33 @@ def test_a_client_that_waits_for_others_neither_delays_nor_requeues(cluster, rec
     assert not await_outcome(cluster)
 
 
+@pytest.mark.parametrize("stops", [False, True])
+def test_a_client_that_reads_no_replies_neither_delays_nor_requeues(cluster, recorder, stops):
+    assert recorder.ask("SET", "large", "." * 900_000) == OK
+    worker = take_job(cluster)
+    send(recorder, "GET large; " * 100 + "SET behind 1")
+    cluster.settle()
+
+    (cluster.gateway.stop if stops else worker.close)()
+
+    assert not await_outcome(cluster)
+    assert "behind" not in cluster.names
+
+
+def test_a_subscription_that_a_stop_interrupts_requeues_nothing(cluster, recorder):
+    take_job(cluster)
+    cluster.delay(lambda request: not is_write(request) and request["op"] != "ping")
+    send(recorder, "SUBSCRIBE news")
+    cluster.settle()
+
+    cluster.gateway.begin_stop()
+    assert recorder.is_closed()
+    cluster.recover()
+    cluster.gateway.stop()
+
+    assert not await_outcome(cluster)
+
+
 def test_an_incomplete_command_neither_delays_nor_requeues(cluster, recorder):
     take_job(cluster)
     recorder.send(command("SET", "incomplete", 1)[:-3])
