@@ -65,6 +65,8 @@ class GatewayProcess:
         self.was_killed = False
         self.pauses: list[tuple[int, int]] = []
         """The begin and the end of each pause."""
+        self.breaks_us: list[int] = []
+        """When connections to the nodes were broken."""
         self.held_key_prefixes: set[bytes] = set()
         """The prefixes under which its requests have named unacknowledged pops."""
         self._stop_signal = asyncio.Event()

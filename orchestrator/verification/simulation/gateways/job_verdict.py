@@ -169,17 +169,24 @@ class JobVerdict:
     def _why_requeued(self, pop: Exchange) -> str:
         """Return why a delivered job may have been requeued; "": it must not have been."""
         held, process = self._held_for(pop), pop.socket.process
-        outage_us = self._observer.outage_us
         if process.was_killed and held.has_ended_with_session:
             return "the gateway died"
         if any(_may_be_dropped_record(write, pop) for write in self._writes_in_window(pop)):
             return "the gateway dropped a write that may have been the record"
-        silence_us = outage_us(process, held.begin_us - SESSION_US, held.end_us)
-        if held.has_ended_with_session and silence_us >= SILENCE_US:
+        if held.has_ended_with_session and self._may_lose_session(process, held):
             return "the gateway lost its session"
-        if outage_us(process, process.stop_us, min(process.ended_us, held.end_us)) >= OUTAGE_US:
-            return "the gateway stopped during an outage"
+        end_us = min(process.ended_us, held.end_us)
+        if self._observer.slow_us(process, process.stop_us, end_us) >= OUTAGE_US:
+            return "the gateway stopped during an outage or slow replies"
         return ""
+
+    def _may_lose_session(self, process: GatewayProcess, held: HeldPop) -> bool:
+        """Return whether renewals may have failed. Slow replies alone must not end a session."""
+        begin_us, end_us = held.begin_us - SESSION_US, held.end_us
+        has_lost_requests = self._observer.outage_us(process, begin_us, end_us) > 0 or any(
+            begin_us <= at <= end_us for at in process.breaks_us
+        )
+        return has_lost_requests and self._observer.slow_us(process, begin_us, end_us) >= SILENCE_US
 
     def _writes_in_window(self, pop: Exchange) -> list[Exchange]:
         """Return the job writes for whose replies the acknowledgement of a pop may wait."""

@@ -50,6 +50,7 @@ class NodeConnection:
     def break_off(self, unnoticed_us: int) -> None:
         """Lose all frames from now on. The connection is half-open until the gateway notices."""
         self.is_broken = True
+        self._owner.breaks_us.append(self._cluster.scheduler.now_us)
         self._cluster.scheduler.after(unnoticed_us, self.end)
 
     def end(self) -> None:

@@ -15,6 +15,8 @@ from .job_clients import name_in
 from .redis_client import DEADLINE_US
 
 SAMPLE_US: Final = 100_000
+SLOW_US: Final = 1_000_000
+"""Replies are slow if a few round trips exceed the time that a stop or a renewal has."""
 KEEP_US: Final = 2_000_000
 """How long a gateway waits for the record of a delivered job."""
 
@@ -45,6 +47,8 @@ class Observer:
         """The leader's last index at the previous sample."""
         self._outages: dict[SimulatedGateway, list[int]] = {gateway: [] for gateway in gateways}
         """The samples at which each gateway could not get a write confirmed in time."""
+        self._delays: dict[SimulatedGateway, list[int]] = {gateway: [] for gateway in gateways}
+        """The other samples at which its replies were slow."""
         self._other_observer = cluster.checks.on_committed
         cluster.checks.on_committed = self._on_committed
         self._sample()
@@ -52,6 +56,11 @@ class Observer:
     def outage_us(self, process: GatewayProcess, begin_us: float, end_us: float) -> int:
         """Return for how long a gateway was paused or without a working cluster in a period."""
         return SAMPLE_US * sum(begin_us <= at <= end_us for at in self._outages[process.gateway])
+
+    def slow_us(self, process: GatewayProcess, begin_us: float, end_us: float) -> int:
+        """Return for how long a gateway got only slow replies in a period, or none."""
+        count = sum(begin_us <= at <= end_us for at in self._delays[process.gateway])
+        return SAMPLE_US * count + self.outage_us(process, begin_us, end_us)
 
     def stored(self, key: str) -> list[str]:
         """Return the names of the jobs in a list or hash, or the IDs in a stream."""
@@ -94,6 +103,8 @@ class Observer:
             is_cut_off = any(route.cuts or route.lag_us >= DEADLINE_US for route in routes)
             if is_cut_off or gateway.process.loop.is_paused or not is_cluster_working:
                 samples.append(self._cluster.scheduler.now_us)
+            elif gateway.from_nodes.lag_us >= SLOW_US:
+                self._delays[gateway].append(self._cluster.scheduler.now_us)
         self._cluster.scheduler.after(SAMPLE_US, self._sample)
 
     def _is_cluster_working(self) -> bool:
