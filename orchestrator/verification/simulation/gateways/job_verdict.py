@@ -176,7 +176,11 @@ class JobVerdict:
         if held.has_ended_with_session and self._may_lose_session(process, held):
             return "the gateway lost its session"
         end_us = min(process.ended_us, held.end_us)
-        if self._observer.slow_us(process, process.stop_us, end_us) >= OUTAGE_US:
+        # Slow replies can only keep a stop from committing its last acknowledgements.
+        trouble_us = (
+            self._observer.slow_us if held.has_ended_with_session else self._observer.outage_us
+        )
+        if trouble_us(process, process.stop_us, end_us) >= OUTAGE_US:
             return "the gateway stopped during an outage or slow replies"
         return ""
 
