@@ -3,7 +3,7 @@
 The pops of all connections wait for these writes (:mod:`..blocking.kept_pops`). Input that is not
 parsed yet counts as a write if it waits for an earlier command. Input behind a blocked pop or a
 withheld command does not: its client can't expect a reply soon, so it is not recording a job.
-Neither is a client that subscribes, or whose commands wait until it reads its earlier replies.
+Neither is a subscriber, or a client whose commands wait until it reads its earlier replies.
 
 Reads delay the pops too, and a stop that drops them requeues the jobs. Huey reads whether its task
 is revoked, and redis-py may send ``PING`` before a record. A worker that gets no reply to such a
@@ -70,7 +70,7 @@ class UnansweredWrites:
     @property
     def is_idle(self) -> bool:
         """Whether the connection can have no unanswered write until more input arrives."""
-        return not (self._has_input() or self._has_begun_commands)
+        return not (self._has_input() or self._has_begun_commands or self._is_stalled())
 
     def unanswered(self) -> Arrivals | None:
         """Return when the unanswered writes and reads have arrived; None if there are none."""

@@ -308,6 +308,21 @@ def test_a_client_that_reads_no_replies_neither_delays_nor_requeues(cluster, rec
     assert "behind" not in cluster.names
 
 
+def test_a_record_counts_again_once_its_client_has_read_the_earlier_replies(cluster, recorder):
+    assert recorder.ask("SET", "large", "." * 900_000) == OK
+    worker = take_job(cluster)
+    cluster.answer(mentions("taken"), refusal("over_quota", "no", has_job_reserve=True))
+    send(recorder, "GET large; " * 60 + "SET taken 1")
+    give_up(cluster, take_job(cluster, "other"))  # The gateway checks its connections.
+    read(recorder, 60)
+    cluster.await_answered(mentions("taken"))
+
+    give_up(cluster, worker)
+    cluster.gateway.stop()
+
+    assert await_outcome(cluster)
+
+
 def test_a_subscription_that_a_stop_interrupts_requeues_nothing(cluster, recorder):
     take_job(cluster)
     cluster.delay(lambda request: not is_write(request) and request["op"] != "ping")
