@@ -59,6 +59,8 @@ COVERED = """() => {
 }"""
 """Returns the pairs of texts, controls and panels that lie on each other."""
 
+FAILED_REQUEST = "Failed to load resource"
+
 
 class LivePage:
     """A tab with the live page. At the end, there must have been no errors in it."""
@@ -70,6 +72,8 @@ class LivePage:
         self.tab = self._context.new_page()
         self.errors: list[str] = []
         """Errors that scripts or the browser have reported."""
+        self.allows_failed_requests = False
+        """Whether failed requests are no errors. Their reports may arrive until the page closes."""
         self.requests: list[str] = []
         self.tab.on("pageerror", lambda error: self.errors.append(str(error)))
         self.tab.on("console", self._on_message)
@@ -86,7 +90,9 @@ class LivePage:
         """Close the page. Its errors fail a test that has passed otherwise."""
         self._context.close()
         if kind is None:
-            assert self.errors == []
+            is_allowed = self.allows_failed_requests
+            errors = [each for each in self.errors if not (is_allowed and FAILED_REQUEST in each)]
+            assert not errors, errors
 
     def _on_message(self, message: Any) -> None:
         if message.type in {"error", "warning"}:

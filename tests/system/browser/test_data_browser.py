@@ -22,7 +22,7 @@ pytestmark = pytest.mark.processes
 def opened(browser, shell):
     with LivePage(browser, shell.document("up")["page"]) as page:
         yield page
-        page.errors[:] = [error for error in page.errors if "Failed to load resource" not in error]
+        page.allows_failed_requests = True
 
 
 @pytest.fixture

@@ -55,7 +55,7 @@ def writing(browser, shell):
         switch(page).check()
         acknowledged(page, 3)
         yield page
-        page.errors[:] = [error for error in page.errors if "Failed to load resource" not in error]
+        page.allows_failed_requests = True
 
 
 def test_no_write_is_lost_in_a_failover_and_the_keys_are_deleted(browser, shell):
@@ -91,7 +91,7 @@ def test_one_write_is_replayed_in_four_steps(browser, shell):
         wait_until(replay, "the write is replayed")
 
         assert (counter(page, "acknowledged") > 0, counter(page, "lost")) == (True, 0)
-        page.errors[:] = [error for error in page.errors if "Failed to load resource" not in error]
+        page.allows_failed_requests = True
 
 
 def test_a_full_cache_loses_nothing_and_hides_no_loss(browser, small):
