@@ -50,6 +50,9 @@ class KnownNodes(tuple[str, ...]):  # noqa: SLOT001 - a tuple can't have slots
 
     learned: tuple[str, ...] = ()
     """The endpoints of the other members. The client may be unable to reach them."""
+    unreachable_leader: str | None = None
+    """A node to which the client could not connect while others forwarded its requests there. It
+    counts as such until it replies."""
     _ask_at_ms = -math.inf
     _last_stranger: str | None = None
 

@@ -54,6 +54,9 @@ class RoutingLimits(msgspec.Struct, frozen=True):
     stranger_ms: float = 10_000
     """For how long an unreachable leader that is not one of the configured endpoints is avoided,
     for example behind a network address translation. Meanwhile the known nodes forward requests."""
+    probe_ms: float = 1_000
+    """The same after further attempts, which delay no call because they do not wait for the
+    connection. Too large: that connection is closed as unused before the next attempt."""
     member_ms: float = 500
     """For how long a member that the client was not given is avoided after a failure, while all
     given endpoints fail, too. Too small: unreachable members delay the return to the given
