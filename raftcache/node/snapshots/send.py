@@ -7,6 +7,7 @@ follower has the snapshot. Errors are retried after a pause.
 
 from dataclasses import dataclass
 from functools import partial
+from typing import NamedTuple
 
 from raftcache.common.text.names import name_of
 from raftcache.errors import RaftCacheError
@@ -36,6 +37,17 @@ REPEATED_ACKS = 3
 """This many repeated acknowledgements mean that a chunk was lost."""
 REST_TICKS = 20
 """How long to wait after a file could not be read."""
+
+
+class Position(NamedTuple):
+    """How far a follower has come that catches up from a snapshot."""
+
+    after: Index
+    """It needs the entries after this index; 0 before a transfer."""
+    offset: int | None
+    """How much of the snapshot it has received. None: it has installed it, and receives entries."""
+    is_receiving: bool
+    """False: its link is idle, because the snapshot is being taken or loaded."""
 
 
 @dataclass(eq=False)
@@ -184,6 +196,21 @@ class SnapshotSender:
             indexes.append(self._awaited)
         size_bytes = max([size_bytes, *self._catching_up.values()])
         return LogRetention(min(indexes, default=None), size_bytes)
+
+    def positions(self) -> dict[ServerId, Position]:
+        """Return the positions of the followers that catch up from a snapshot, and are not gone."""
+        found = {}
+        for peer, progress in self._raft.state.progress.items():
+            if progress.ticks_since_contact >= CONTACT_TICKS_MAX:
+                continue
+            if (sending := self._by_peer.get(peer)) is not None:
+                is_receiving = sending.acked < sending.stored.size_bytes
+                found[peer] = Position(sending.index, sending.acked, is_receiving)
+            elif peer in self._raft.peers_in_need_of_snapshot:
+                found[peer] = Position(0, 0, is_receiving=False)
+            elif peer in self._catching_up:
+                found[peer] = Position(progress.match_index, None, is_receiving=True)
+        return found
 
     def in_use(self) -> dict[Index, int]:
         """Return the sizes of the snapshots that are being sent, by their last entries."""

@@ -11,6 +11,7 @@ from raftcache.node.requests import proposal_queue
 from raftcache.node.snapshots import download, flow_control, take
 from raftcache.raft.messages import AppendEntries
 from raftcache.store.collections.actions import Pop, Push
+from tests.support.simulated_links import limit_bandwidth
 from tests.support.simulated_nodes import alarms, commit_index, configure, elected, keep_copies
 
 pytestmark = pytest.mark.slow
@@ -147,6 +148,7 @@ def test_log_for_a_follower_and_former_values_take_a_fifth_of_a_full_cache() -> 
     writer, cluster, leader, (_, away) = filled()
     server = cluster.process(leader).server
     cluster.kill(away)
+    cluster.run_ms(1_500)  # until it counts as gone: a transfer would keep more
     sizes = []
 
     for _ in range(60):
@@ -326,20 +328,58 @@ def test_log_of_a_full_cache_outlasts_the_transfers(
     assert cluster.published[leader, "snapshot_sending"] == transfers
 
 
-def test_follower_that_cannot_catch_up_slows_writes_only_once(monkeypatch) -> None:
-    monkeypatch.setattr(flow_control, "WRITE_BYTES_PER_MS", 5)
-    monkeypatch.setattr(flow_control, "FOLLOWER_BYTES_PER_MS_MIN", 20)
-    monkeypatch.setattr(flow_control, "TRIAL_MS", 3_000)
+def with_returning_follower(monkeypatch):
+    """Return a writer, its cluster, and a follower that is down and needs a snapshot."""
+    monkeypatch.setattr(flow_control, "WRITE_BYTES_PER_MS", 1)
+    monkeypatch.setattr(flow_control, "FOLLOWER_BYTES_PER_MS_MIN", 40)
     writer, cluster, _, (_, away) = started()
     cluster.kill(away)
+    cluster.run_ms(1_500)
     writer.write(60)
-    keep_copies(cluster, lambda _, __, frame: bool(frame.chunks), lost=True)
+    return writer, cluster, away
+
+
+@pytest.mark.parametrize("bytes_per_ms", [1, 10, 35])
+def test_follower_on_a_thin_link_does_not_stall_writes(monkeypatch, bytes_per_ms) -> None:
+    writer, cluster, away = with_returning_follower(monkeypatch)
+    limit_bandwidth(cluster, bytes_per_ms, only_to=away)
+    cluster.start(away)
+    end_ms = cluster.scheduler.now_ms + 3_000
+
+    while (began_ms := cluster.scheduler.now_ms) < end_ms:
+        assert writer.write(1) == {"ok"}
+        assert cluster.scheduler.now_ms - began_ms < 1_000
+        cluster.run_ms(30)
+
+    assert cluster.published[cluster.leader(), "snapshot_sending"]
+
+
+def test_follower_that_starts_slowly_catches_up_while_clients_write(monkeypatch) -> None:
+    writer, cluster, away = with_returning_follower(monkeypatch)
+    leader = cluster.leader()
+    late_ms = cluster.scheduler.now_ms + 1_500
+    keep_copies(
+        cluster, lambda _, __, frame: frame.chunks and cluster.scheduler.now_ms < late_ms, lost=True
+    )
+    cluster.start(away)
+
+    while commit_index(cluster, away) < commit_index(cluster, leader) - 8:
+        assert writer.write(1, timeout_ms=60_000) == {"ok"}
+        assert cluster.published[away, "snapshot_installed"] < 5
+
+
+def test_follower_that_hangs_after_a_fast_start_slows_writes_only_once(monkeypatch) -> None:
+    monkeypatch.setattr(flow_control, "TRIAL_MS", 3_000)
+    writer, cluster, away = with_returning_follower(monkeypatch)
+    keep_copies(
+        cluster, lambda _, __, frame: any(c.offset > 100 * KIB for c in frame.chunks), lost=True
+    )
     cluster.start(away)
     durations = []
 
     for _ in range(2):
         began_ms = cluster.scheduler.now_ms
-        assert writer.write(20) == {"ok"}
+        assert writer.write(20, timeout_ms=60_000) == {"ok"}
         durations.append(cluster.scheduler.now_ms - began_ms)
 
     assert durations[1] < durations[0] // 2
