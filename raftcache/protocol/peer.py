@@ -109,6 +109,7 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     may not have in its log yet. ``clock_id`` identifies the clock by which the sender honours read
     leases (0: none). ``refusals`` count only if the sender is the leader. So does ``stopped_ms``,
     the total time for which the cluster time has stood still (before command version 11: None).
+    ``padding`` only makes the frame larger.
     """
 
     cluster_id: str
@@ -129,6 +130,7 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     stopped_ms: int | None = None
     clock_queries: list[ClockQuery] = []
     clock_reports: list[ClockReport] = []
+    padding: bytes = b""
 
 
 _encoder = msgspec.msgpack.Encoder()

@@ -25,5 +25,5 @@ def test_current_frame_starts_with_the_fields_of_older_releases() -> None:
 
     fields = msgspec.msgpack.decode(data)
     assert msgspec.msgpack.encode(fields[:FIRST_FIELDS]) == BEFORE
-    assert fields[FIRST_FIELDS:] == [SAID, [], 0, [], None, [], []]
+    assert fields[FIRST_FIELDS:] == [SAID, [], 0, [], None, [], [], b""]
     assert decode_peer_frame(data) == frame

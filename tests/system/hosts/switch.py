@@ -29,6 +29,8 @@ class Link(NamedTuple):
 
     delay_ms: float = 0.0
     loss: float = 0.0
+    frame_bytes_max: int = _FRAME_BYTES_MAX
+    """Larger frames are lost without a notice, as with a wrong MTU."""
 
 
 CUT = Link(loss=1.0)
@@ -98,7 +100,7 @@ def _run(devices, orders):
                     link = links.get((source, target), Link())
                     if target == source or unplugged & {source, target}:
                         continue
-                    if random.random() >= link.loss:
+                    if random.random() >= link.loss and len(frame) <= link.frame_bytes_max:
                         due = time.monotonic() + link.delay_ms / 1_000
                         heapq.heappush(held, (due, next(numbers), devices[target], frame))
         while held and held[0][0] <= time.monotonic():
