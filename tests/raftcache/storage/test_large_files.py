@@ -95,7 +95,7 @@ def test_next_log_segment_is_preallocated_in_portions() -> None:
     made = NextSegment(disk, DIRECTORY, segment=2, size=size)
 
     def fill() -> None:
-        for target in (1, PORTION, PORTION + 1, 9 * PORTION, 20, 10**9):
+        for target in range(1, size + PORTION, 1_000):
             made.fill(target)
 
     check_portions(disk, fill)
