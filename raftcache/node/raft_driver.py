@@ -18,7 +18,7 @@ from raftcache.raft.lease import vote_delay_us
 from raftcache.raft.log import data_bytes_of
 from raftcache.raft.messages import Message
 from raftcache.raft.replication import waits_for_own_disk
-from raftcache.raft.types import Entry, EntryKind
+from raftcache.raft.types import Entry, EntryKind, Index
 from raftcache.storage.wal import WalBatch
 
 from .context import NodeContext
@@ -28,6 +28,8 @@ from .snapshots.coordinator import SnapshotCoordinator
 
 LONG_BYTES = 16 * 1024
 """Committed entries of this size take longer to apply than messages take to send."""
+TIMED_WRITES = 256
+"""For how many of the latest writes the driver knows when they were submitted."""
 
 
 class RaftDriver:
@@ -51,6 +53,8 @@ class RaftDriver:
         self._ready: Ready | None = None
         """The ``Ready`` that :meth:`run` has started and :meth:`apply` will complete."""
         self._unpersisted: deque[tuple[int, PersistMark | None, list[Message]]] = deque()
+        self._submitted: deque[tuple[Index, int]] = deque(maxlen=TIMED_WRITES)
+        """The last index and the time of each recent write with entries."""
 
     @property
     def awaits_disk(self) -> bool:
@@ -63,6 +67,15 @@ class RaftDriver:
         if not self._unpersisted or self._unpersisted[0][0] <= self._storage.persisted:
             return 0
         return self._scheduler.ticks - self._progress_tick
+
+    def age_ms(self, index: Index) -> float:
+        """Return the age of the newest write that ends at or before ``index``; infinite if unknown.
+
+        A leader sends entries when it submits them. So a follower that has stored ``index`` has
+        needed at most this long for a write.
+        """
+        times = (at_ms for last, at_ms in reversed(self._submitted) if last <= index)
+        return self._node.now_ms - next(times, float("-inf"))
 
     @property
     def wants_disk(self) -> bool:
@@ -110,6 +123,8 @@ class RaftDriver:
                 self._progress_tick = scheduler.ticks - deferred_ticks
             batch = WalBatch(ready.hard_state, ready.entries, ready.base)
             self._last_ticket = self._storage.submit(batch)
+            if ready.entries:
+                self._submitted.append((ready.mark.last_index, self._node.now_ms))
         # (2) A leader sends entries without waiting for its own disk.
         if ready.messages:
             self._outbox.add_messages(ready.messages)

@@ -3,6 +3,7 @@
 import errno
 
 import pytest
+from msgspec.structs import replace
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.leadership.disk_health import BYTES_PER_TIMEOUT
@@ -216,3 +217,80 @@ def test_a_new_leader_with_a_full_disk_does_not_transfer_to_a_node_that_has_not_
 
     assert cluster.leader() not in (None, leader)
     assert cluster.process(cluster.leader()).server.raft.accepts_proposals
+
+
+def slow_down(cluster: SimulatedCluster, name: str, ms: int) -> None:
+    writer = cluster.process(name).writer
+    writer.profile = replace(writer.profile, disk_us=(ms * 970, ms * 1_030))
+
+
+def run_load(cluster: SimulatedCluster, name: str, ms: int, pause_ms: int) -> None:
+    for _ in range(ms // pause_ms):
+        cluster.request(name, "incr", key=b"hits", timeout_ms=60_000)
+        cluster.run_ms(pause_ms)
+
+
+@pytest.mark.parametrize("pause_ms", [35, 170, 700])
+@pytest.mark.parametrize("sync_ms", [290, 300, 310, 400])
+def test_a_leader_stays_if_all_disks_are_about_as_slow_as_the_limit(sync_ms, pause_ms) -> None:
+    cluster, leader, _ = elected()
+    for name in cluster.names:
+        slow_down(cluster, name, sync_ms)
+
+    run_load(cluster, leader, 8_000, pause_ms)
+
+    assert cluster.published[leader, "transfer"] == 0
+    assert cluster.leader() == leader
+
+
+def test_a_write_that_waits_behind_quicker_syncs_is_no_sign_of_a_slow_disk() -> None:
+    """Each write takes two syncs of 200 ms, as it does behind the fill of the next segment."""
+    cluster, leader, followers = elected()
+    for name in cluster.names:
+        slow_down(cluster, name, 400 if name == leader else 200)
+        cluster.process(name).writer.ms_since_sync = 200
+
+    run_load(cluster, leader, 3_000, 35)
+
+    assert cluster.leader() == leader
+    assert [alarms(cluster, name) for name in (leader, *followers)] == [[], [], []]
+
+
+@pytest.mark.parametrize("pause_ms", [5, 450])
+@pytest.mark.parametrize("sync_ms", [200, 1_000])
+def test_a_leader_whose_disk_alone_is_slow_hands_over_after_a_timeout(sync_ms, pause_ms) -> None:
+    cluster, leader, followers = elected()
+    slow_down(cluster, leader, 1_000)
+    cluster.process(leader).writer.ms_since_sync = sync_ms
+
+    run_load(cluster, leader, 450, pause_ms)
+
+    assert cluster.leader() in followers
+    assert alarms(cluster, leader) == ["slow_disk"]
+
+
+def test_a_leader_whose_disk_hangs_hands_over_as_soon_as_another_disk_recovers() -> None:
+    cluster, leader, followers = elected()
+    for name in cluster.names:
+        pause_disk(cluster, name)
+    cluster.request(leader, "incr", key=b"hits", timeout_ms=60_000)
+    cluster.run_ms(10_000)
+
+    for name in followers:
+        resume_disk(cluster, name)
+
+    cluster.run_until(lambda: cluster.leader() in followers, within_ms=3_500)
+
+
+def test_a_leader_stays_if_the_other_disks_become_as_slow_a_moment_later() -> None:
+    cluster, leader, followers = elected()
+    slow_down(cluster, leader, 400)
+    cluster.process(leader).writer.ms_since_sync = 200
+    run_load(cluster, leader, 70, 5)
+
+    for name in followers:
+        slow_down(cluster, name, 200)
+    run_load(cluster, leader, 1_000, 5)
+
+    assert cluster.leader() == leader
+    assert alarms(cluster, leader) == []

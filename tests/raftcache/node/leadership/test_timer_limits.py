@@ -28,7 +28,7 @@ def node_with(raft):
     node = Mock(raft=raft, scheduler=Scheduler(TICK_MS), tick_ms=TICK_MS, now_ms=0)
     node.scheduler.next_tick_ms = TICK_MS
     node.has_lost_files = False
-    node.storage = SimpleNamespace(has_room=True)
+    node.storage = SimpleNamespace(has_room=True, ms_since_sync=float("inf"))
     node.store = SimpleNamespace(last_applied=2, time_ms=0, command_version=1)
     node.hears_majority = partial(NodeContext.hears_majority, node)
     return node
@@ -260,7 +260,9 @@ def test_a_node_that_was_full_long_before_its_election_hands_over_at_once():
 def test_a_slow_leader_with_space_does_not_hand_over_to_a_full_node(full, successor):
     """That node would refuse new data, and soon hand the leadership back."""
     node = leading()
-    state, watch = node.raft.state, DiskWatch(node, SimpleNamespace(write_ticks=LONGEST))
+    driver = SimpleNamespace(write_ticks=LONGEST, age_ms=lambda _: 0)
+    state, watch = node.raft.state, DiskWatch(node, driver)
+    state.persisted_index -= 1
     for name, known in {"n1": state, **state.progress}.items():
         known.is_disk_short = name in full
 
