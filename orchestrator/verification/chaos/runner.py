@@ -216,9 +216,10 @@ class ScenarioRun(ABC):
         if not (members := self._final_members()):
             return States(None, "the cluster has not recovered")
         if self.scenario.load.clients:
-            self.observer.say("the load has ended; every key is read once more")
-            read_back(list(members.values()), load.recorder, READ_BACK_SECONDS_MAX, self._key_file)
-            load.read_collections(READ_BACK_SECONDS_MAX)
+            say, endpoints = self.observer.say, list(members.values())
+            say("the load has ended; every key is read once more")
+            read_back(endpoints, load.recorder, READ_BACK_SECONDS_MAX, self._key_file, say)
+            load.read_collections(READ_BACK_SECONDS_MAX, say)
         return compare_states(members, self._key_file)
 
     def _verify(self, history: History, ignored: Container[Text] = ()) -> Verified:

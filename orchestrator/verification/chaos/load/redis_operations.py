@@ -5,7 +5,7 @@ client repeats nothing: each operation is one command, or one transaction.
 """
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -33,6 +33,12 @@ class _Aborted(DefiniteError):  # noqa: N818 - as the other errors: the fact
     """A watched key has changed, perhaps back to the same value."""
 
     code = "aborted"
+
+
+def collections_of(load: Load) -> list[tuple[str, str]]:
+    """Return the key and the name of the type of each collection that a load may write."""
+    used = [type_name for word, type_name in TYPES_IN_MIX.items() if load.mix.get(word)]
+    return [(f"{load.prefix}{name}/{number}", name) for name in used for number in range(load.keys)]
 
 
 class RedisOperations:
@@ -65,13 +71,11 @@ class RedisOperations:
             else:
                 getattr(self, f"_{kind}")(draw_key(self._chance, self._load, write))
 
-    def read_collections(self) -> None:
-        """Read each collection of the load completely."""
-        for word, type_name in TYPES_IN_MIX.items():
-            for number in range(self._load.keys if self._load.mix.get(word) else 0):
-                with suppress(RequestError):
-                    key = f"{self._load.prefix}{type_name}/{number}"
-                    self._on_collection(key, WHOLE_READS[type_name])
+    def read_collections(self, collections: Iterable[tuple[str, str]]) -> None:
+        """Read these collections completely. Each is a key and the name of its type."""
+        for key, type_name in collections:
+            with suppress(RequestError):
+                self._on_collection(key, WHOLE_READS[type_name])
 
     def _on_collection(self, key: str, words: tuple[str, ...]) -> None:
         op = "collection" if COMMANDS[words[0]].writes else "collection_read"
