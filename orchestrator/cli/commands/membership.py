@@ -249,7 +249,8 @@ def run_transfer(call: CommandCall) -> None:
     """Transfer the leadership to another node, by default to the node with the most complete log.
 
     This takes a few milliseconds, and no write fails. Prints who led, who leads, and how long it
-    took. On slow disks or links, the election can take up to a minute, and any node may win it.
+    took. The target must win its election within one election timeout. On slower disks or links,
+    the election can take up to a minute, and any node may win it.
 
     Examples:
         bin/cluster transfer
