@@ -33,8 +33,7 @@ client with a slow connection is closed during its handshake."""
 GREETING_BYTES: Final = 64
 """The size of the greeting of ZeroMQ, which comes before the HELLO."""
 CHECK_S: Final = 1.5
-"""The time between the checks of an unauthenticated connection. It is a little less than the
-shortest limit for a handshake."""
+"""The time between the checks of an unauthenticated connection."""
 SILENT_S: Final = 0.5
 """After a credential was revoked, a connection without a message may belong to it. It has this long
 to send one with a trusted key."""

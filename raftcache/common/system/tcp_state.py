@@ -14,9 +14,11 @@ _LINUX_CLOSED: Final = b"\x07"
 """The first byte of ``tcp_info`` for a connection that has ended."""
 _LINUX_BYTE_COUNTS: Final = struct.Struct("=128xQ64xQQ")
 """Where ``tcp_info`` has the numbers of received, sent and retransmitted bytes."""
+_LINUX_ROUND_TRIP: Final = struct.Struct("=68xI")
+"""Where ``tcp_info`` has the smoothed round-trip time, in microseconds."""
 
 _TCP_CONNECTION_INFO: Final = 0x106
-_MACOS_INFO: Final = struct.Struct("=B23xIII28xQQ8xQ")
+_MACOS_INFO: Final = struct.Struct("=B23xIII8xI16xQQ8xQ")
 """Where ``tcp_connection_info`` (netinet/tcp.h) has the fields of :class:`_MacosInfo`."""
 _MACOS_CLOSED: Final = 0
 _MACOS_ESTABLISHED: Final = 4
@@ -31,6 +33,7 @@ class _MacosInfo(NamedTuple):
     send_window: int = 0
     buffered: int = 0
     """The bytes that are unsent or unacknowledged."""
+    round_trip_ms: int = 0
     sent: int = 0
     retransmitted: int = 0
     received: int = 0
@@ -70,6 +73,14 @@ def transferred_bytes(connection: socket.socket) -> tuple[int, int]:
         return received, sent - retransmitted
     info = _macos_info(connection)
     return info.received, info.sent - info.retransmitted
+
+
+def round_trip_ms(connection: socket.socket) -> int:
+    """Return the round-trip time that the kernel has measured; zero where that is unknown."""
+    if sys.platform == "linux":
+        raw = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LINUX_ROUND_TRIP.size)
+        return int(_LINUX_ROUND_TRIP.unpack(raw)[0]) // 1_000
+    return _macos_info(connection).round_trip_ms
 
 
 def _macos_info(connection: socket.socket) -> _MacosInfo:

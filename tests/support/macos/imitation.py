@@ -237,6 +237,7 @@ def connection_info(connection, linux_info):
     info = ConnectionInfo(state=4, snd_cwnd=2 * WINDOW_BYTES, snd_wnd=WINDOW_BYTES)
     [unsent] = struct.unpack("i", linux_ioctl(connection, LINUX_UNSENT, bytes(4)))
     info.snd_sbbytes = WINDOW_BYTES + unsent  # as if a whole window were unacknowledged
+    info.srtt = struct.unpack_from("I", linux_info, 68)[0] // 1_000
     [info.rxbytes] = struct.unpack_from("Q", linux_info, 128)
     info.txbytes, info.txretransmitbytes = struct.unpack_from("QQ", linux_info, 200)
     return info
