@@ -33,6 +33,13 @@ class Context:
         self.is_stopping = False
         self.ready_read: asyncio.Task[RequestError | None] | None = None
         """The last read of ``/readyz``."""
+        self.reply_ms = 0
+        """How long a healthy cluster may need for a reply, if its nodes are far apart."""
+
+    @property
+    def ready_read_seconds(self) -> float:
+        """The time limit for the read of ``/readyz``."""
+        return max(self.settings.ready_seconds, self.reply_ms / 1_000)
 
     def reconfigure(self, settings: Settings) -> None:
         """Use these settings for the next requests."""

@@ -126,7 +126,7 @@ async def ready(context: Context, _: RouteCall) -> Response:
 
 async def _try_to_read(context: Context) -> RequestError | None:
     try:
-        await context.client.get_record(_READY_KEY, timeout=context.settings.ready_seconds)
+        await context.client.get_record(_READY_KEY, timeout=context.ready_read_seconds)
     except RequestError as error:
         return error
     return None
