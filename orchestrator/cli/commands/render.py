@@ -17,7 +17,7 @@ from ...hosting.render.commands import DEFAULT_CONTAINERS, Containers
 from ...hosting.render.compose import render_compose
 from ...hosting.render.kubernetes import render_kubernetes
 from ...hosting.render.systemd import render_systemd
-from ...hosting.render.timing import with_round_trip
+from ...hosting.render.timing import MEASURED_ROUND_TRIP_MS_MAX, TOO_LONG, with_round_trip
 from ...units import parse_duration_ms
 from ..command import CommandCall, argument, command, switch
 
@@ -90,6 +90,8 @@ def run_render(call: CommandCall) -> None:
         spec = msgspec.structs.replace(spec, hosts=options.hosts)
     if options.round_trip is not None:
         spec = with_round_trip(spec, options.round_trip)
+        if options.round_trip > MEASURED_ROUND_TRIP_MS_MAX:
+            console.note(f"warning: {TOO_LONG}")
     containers = Containers(options.image or DEFAULT_CONTAINERS.image, options.share_hosts)
     if options.target != "systemd":
         files = TARGETS[options.target](spec, containers)

@@ -13,6 +13,12 @@ ROUND_TRIPS_PER_HEARTBEAT = 3
 ROUND_TRIPS_PER_TIMEOUT_MIN = 10
 ROUND_TRIPS_PER_TIMEOUT_MAX = 20
 """The range is many times as wide as a vote takes, so that two nodes seldom ask at once."""
+MEASURED_ROUND_TRIP_MS_MAX = 600
+"""The longest round trip at which gateways have served (docs/internals/benchmarks.md)."""
+TOO_LONG = (
+    f"with round trips above {MEASURED_ROUND_TRIP_MS_MAX}ms, commands through a gateway may time"
+    " out, and above 3s, nodes may not connect; put the hosts closer together"
+)
 
 
 def with_round_trip(spec: Spec, round_trip_ms: int) -> Spec:

@@ -79,6 +79,14 @@ def test_the_round_trip_time_takes_precedence_over_the_file(here, capsys):
     assert "--raft-election-timeout=500ms-1000ms" in printed
 
 
+@pytest.mark.parametrize(("round_trip", "warns"), [("600ms", False), ("601ms", True)])
+def test_a_round_trip_above_the_measured_limit_is_accepted_with_a_warning(
+    round_trip, warns, capsys
+):
+    assert main(["render", "compose", "--round-trip", round_trip]) == 0
+    assert ("warning: with round trips above 600ms" in capsys.readouterr().err) == warns
+
+
 def test_up_says_that_it_does_not_use_the_hosts(here, capsys):
     (here / "cluster.yaml").write_text("base_port: auto\nhosts: [n1.example]\n")
 
