@@ -1,9 +1,11 @@
 """Runs parts of a test in a forked process."""
 
 import ctypes
+import faulthandler
 import os
 import select
 import signal
+import sys
 import sysconfig
 import threading
 import time
@@ -26,10 +28,7 @@ def fork_in_c() -> int:
         if child == 0:
             signal.signal(signal.SIGALRM, signal.SIG_DFL)
             signal.alarm(2)
-            for _ in range(3):
-                thread = threading.Thread(target=time.sleep, args=(0.001,))
-                thread.start()
-                thread.join()
+            _compete_for_the_interpreter()
             signal.alarm(0)
             os.write(is_ready, b"!")
         os.close(is_ready)
@@ -42,12 +41,32 @@ def fork_in_c() -> int:
     raise AssertionError("every child hung after the fork")
 
 
+def _compete_for_the_interpreter():
+    """Pass the interpreter's lock back and forth between threads that really wait for it.
+
+    A thread of the parent stays registered as a waiter. That blocks the lock only when it is
+    released while a thread of the child waits too.
+    """
+    turns = []
+
+    def take_turns(name):
+        while len(turns) < 6:
+            if turns[-1:] != [name]:
+                turns.append(name)
+
+    thread = threading.Thread(target=take_turns, args=("other",))
+    thread.start()
+    take_turns("main")
+    thread.join()
+
+
 def in_child(fork, work):
     """Run a function in a forked process, and assert that it succeeds without a warning."""
     child = fork()
     if child == 0:
         # The inherited handler of pytest-timeout could not end a child that hangs in C code.
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        faulthandler.register(signal.SIGALRM, sys.__stderr__, chain=True)
         signal.alarm(60)
         try:
             with warnings.catch_warnings():
