@@ -29,13 +29,16 @@ if sys.argv[1] == "n1.json":
     child = subprocess.Popen(["sleep", "600"])
     open("child", "w").write(str(child.pid))
     os.rename("child", "child.pid")
+elif sys.argv[1] == "n3.json":
+    if not os.path.exists("continue"):
+        sys.exit(0)
 else:
     sys.stdout.write({LINE!r} * {10 * (LOG_BACKUPS + 1) * LOG_BYTES // len(LINE)})
     sys.stdout.write("the last of them\\n")
     sys.stdout.flush()
 time.sleep(600)
 """
-"""n1 has a child of its own; n2 prints ten times what its logs may hold."""
+"""n1 has a child of its own; n2 prints ten times what its logs may hold; n3 ends at once."""
 HOLD_CHILDREN = """
 import os, time
 def hold():
@@ -178,3 +181,16 @@ def test_a_program_can_be_stopped_as_soon_as_it_was_started(paths, tmp_path, nam
     log = paths.supervisor_log.read_text()
     assert f"stopped: {name} (terminated by {signal_name})" in log
     assert "killing" not in log
+
+
+def test_a_start_does_not_report_the_end_of_the_previous_process(paths):
+    """A node that was stopped in its first second waits for a retry, which looks like a failure."""
+    supervisor = Supervisor(paths)
+    supervisor.configure(["n3"], restart="on-crash")
+    supervisor.launch("a run")
+    wait_until(lambda: supervisor.children()["n3"].state == "BACKOFF", "n3 has ended")
+    (paths.run / "continue").touch()
+
+    supervisor.start_program("n3")
+
+    assert supervisor.children()["n3"].state in {"STARTING", "RUNNING"}
