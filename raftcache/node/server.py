@@ -49,6 +49,7 @@ from .log_thresholds import LogThresholds
 from .maintenance.maintenance import Maintenance
 from .maintenance.real_time import HostClocks, RealTime
 from .membership.changes import MEMBER_OPS, Membership
+from .membership.contacts import Contacts
 from .membership.peers import Announcement, PeerRegistry
 from .memory.evictor import Evictor
 from .memory.quota import Quota
@@ -212,6 +213,7 @@ class Server(NodeContext):
         if setup.announcement is not None:
             self.peers.announce(setup.announcement)
         self.membership = Membership(self, self.peers, self.router.wait_for_leader)
+        self._contacts = Contacts(self)
         self.snapshots = SnapshotCoordinator(self, snapshots, random)
         self._driver = RaftDriver(self, self.router, self.snapshots)
         self.transfers = Transfers(self)
@@ -236,6 +238,7 @@ class Server(NodeContext):
             Task.DEADLINES: self._check_deadlines,
             Task.SNAPSHOT_TIMERS: self.snapshots.on_tick,
             Task.MEMBERS: self.membership.on_tick,
+            Task.CONTACTS: self._contacts.on_tick,
             Task.ELECTION: self._campaign,
             Task.FORWARDED: self._take_forwarded,
             Task.TTL_REFRESH: maintenance.ttl_refresher.on_turn,
@@ -256,6 +259,7 @@ class Server(NodeContext):
             self,
             router=self.router,
             peers=self.peers,
+            contacts=self._contacts,
             leadership=self._leadership,
             readiness=self.readiness,
             leases=self._leases,
@@ -345,6 +349,7 @@ class Server(NodeContext):
         for answer in frame.answers:
             self.router.on_forwarded_reply(answer.number, answer.frame)
         self.peers.on_heard(frame.source, frame.reply_to)
+        self._contacts.on_heard(frame.source)
         self.maintenance.on_peer_frame(frame)
         if frame.refusals != self.outbox.refusals:
             self._quota.alarms.on_peer_frame(frame)

@@ -23,6 +23,7 @@ from raftcache.monitoring.health.observations import (
     differing_keys,
     latest_leader,
     state_of,
+    unheard_followers,
 )
 from raftcache.monitoring.health.verdict import assess
 from raftcache.status import Status, statuses_of
@@ -170,6 +171,13 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         """
         return self.diagnose().obstacle_of(names) if self.supervisor_running else None
 
+    @property
+    def hint_without_leader(self) -> str:
+        """What helps a command that has found no leader."""
+        if obstacle := self.obstacle():
+            return obstacle.remedy
+        return "".join(self.diagnose().network_advice()) or f"{PROGRAM} status   says why"
+
     def assess(self, *, gateway_problem: str = "") -> Health:
         """Return the health of the cluster, with its problems and advice.
 
@@ -264,7 +272,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         if stalled and diagnosis.voters.spare(set(diagnosis.may_vote) - stalled) < 0:
             return True
         leader = self.assess().leader or ""
-        return any(name in stalled or is_cut(diagnosis.cuts, name, leader) for name in names)
+        cuts = diagnosis.injected_cuts
+        return any(name in stalled or is_cut(cuts, name, leader) for name in names)
 
     def select(self, state: ClusterInfo, texts: Sequence[str]) -> list[str]:
         """Return the nodes that selectors match.
@@ -309,7 +318,16 @@ def view_of(
         _node_view(node, processes[node.name], statuses.get(node.name)) for node in state.nodes
     ]
     observed = [node.observation for node in nodes]
-    leader, term = latest_leader(observed, is_local=supervisor_running is not None) or (None, None)
+    claim = latest_leader(observed, is_local=supervisor_running is not None)
+    leader, term = claim or (None, None)
+    # A node that hears its leader can't know that its own responses are lost.
+    unheard = unheard_followers(observed, claim)
+    nodes = [
+        msgspec.structs.replace(node, state="behind")
+        if node.state == "ready" and node.name in unheard
+        else node
+        for node in nodes
+    ]
     return ClusterView(
         cluster=state.cluster,
         nodes=nodes,

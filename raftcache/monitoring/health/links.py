@@ -1,11 +1,11 @@
-"""The injected faults of links: who reaches whom, and how that is put in words."""
+"""The injected and the real faults of links: who reaches whom, and how that is put in words."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from itertools import combinations, permutations
 from typing import Any, TypeAlias
 
-from raftcache.common.text.names import CLIENTS
+from raftcache.common.text.names import CLIENTS, name_of
 
 from .model import Link
 from .observations import Observation
@@ -44,6 +44,21 @@ def client_faults_of(node: Observation) -> str:
 def cuts_of(links: Iterable[Link]) -> frozenset[Pair]:
     """Return the pairs that are cut."""
     return frozenset((link.source, link.target) for link in links if link.is_cut)
+
+
+def real_cuts(nodes: Sequence[Observation], injected: Iterable[Link]) -> frozenset[Pair]:
+    """Return the pairs whose receiver does not hear their sender, without an injected cause.
+
+    The sender must report on the receiver too, which shows that it has been sending.
+    """
+    hears = {f"{node.id}#{node.reported.incarnation}": node.reported.hears for node in nodes}
+    silent = {
+        (name_of(source), name_of(target))
+        for target, sources in hears.items()
+        for source, is_heard in sources.items()
+        if not is_heard and target in hears.get(source, ())
+    }
+    return frozenset(silent - {(link.source, link.target) for link in injected})
 
 
 def is_cut(cuts: AbstractSet[Pair], node: str, other: str) -> bool:

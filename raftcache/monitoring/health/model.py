@@ -15,6 +15,8 @@ TAKING_OVER: Final = "taking over"
 """The label of a leader that has not committed an entry of its term yet."""
 APPLYING: Final = "applying log"
 """The label of any other leader that is not ready yet."""
+UNHEARD: Final = "not heard"
+"""The label of a follower that keeps up, but whose responses do not reach the leader."""
 
 
 class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,7 +44,7 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def word(self) -> str:
         """The condition for a table, or a more exact word if there is one."""
-        if self.label in {"no leader", "joining", TAKING_OVER, APPLYING}:
+        if self.label in {"no leader", "joining", TAKING_OVER, APPLYING, UNHEARD}:
             return self.label
         if self.disk in {"full", "stalled"} and self.condition in {"ready", "behind"}:
             return f"disk {self.disk}"

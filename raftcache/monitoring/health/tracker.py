@@ -32,7 +32,16 @@ DECISIVE: Final = {
         "faults",
         "disk_fault",
     ),
-    "status": ("pid", "term", "role", "caught_up", "requests_wait_for", "alarms", "trusted_keys"),
+    "status": (
+        "pid",
+        "term",
+        "role",
+        "caught_up",
+        "requests_wait_for",
+        "alarms",
+        "trusted_keys",
+        "hears",
+    ),
 }
 """The fields of regular events whose change can change the judgement."""
 PROCESS_STATES: Final = {
@@ -184,6 +193,9 @@ class _Cluster:
             else _answering(name, node.status)
             for name, node in self.nodes.items()
         ]
+        for node in nodes:
+            if node.status is None:  # After a pause, it is outdated until the next status.
+                self.nodes[node.id].fields.pop("hears", None)
         leader = latest_leader(nodes, is_local=self._is_local)
         return assess(nodes, leader, is_local=self._is_local)
 

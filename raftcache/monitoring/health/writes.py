@@ -13,7 +13,7 @@ from typing import Final
 
 from raftcache.alarms import DISK_SHORT, Alarm
 from raftcache.common.text.names import join_names
-from raftcache.status import Disk, Status
+from raftcache.status import Disk
 
 from .diagnosis import Diagnosis
 from .links import is_cut
@@ -22,11 +22,6 @@ from .observations import Observation
 
 STALLED_MS: Final = 3_000
 """A disk is stalled if one sync takes this long. The two syncs of a vote outlast the backoff."""
-UNHEARD_MS: Final = 5_000
-"""A follower that has not answered its leader for this long acknowledges no writes.
-
-With a longer election timeout, heartbeats may be as rare, so that timeout applies instead.
-"""
 _CAUSES: Final = {
     "full": ("the disk of {} is full", "the disks of {} are full"),
     "no room": (
@@ -74,10 +69,6 @@ class WriteQuorum:
     ) -> None:
         self._diagnosis = diagnosis
         self._leader = leader
-        own = diagnosis.nodes.get(leader or "")
-        status = own.reported if own else Status()
-        unheard_ms = max(UNHEARD_MS, status.settings.get("election_timeout_max_ms", 0))
-        self.unheard = {peer.id for peer in status.peers if peer.contact_ms >= unheard_ms}
         voters = {*diagnosis.voters.everyone, leader}  # A leader may be leaving the voters.
         self._causes = {node.id: self._cause(node) for node in nodes if node.id in voters}
         for name in diagnosis.unlisted:
@@ -136,13 +127,13 @@ class WriteQuorum:
     def _is_apart(self, name: str) -> bool:
         """Return whether the leader doesn't hear a node, or no start would give it a majority."""
         if self._leader is not None:
-            return name in self.unheard
+            return name in self._diagnosis.unheard
         voters, cuts = self._diagnosis.voters, self._diagnosis.cuts
         return voters.spare([one for one in voters.everyone if not is_cut(cuts, name, one)]) < 0
 
     def _cause_of_unseen(self, name: str) -> str:
         """Return no cause for a voter that answers the leader, although not the observer."""
-        return "unknown" if self._leader is None or name in self.unheard else ""
+        return "unknown" if self._leader is None or name in self._diagnosis.unheard else ""
 
 
 def _describe(cause: str, names: list[str]) -> str:

@@ -3,7 +3,7 @@
 from typing import Any
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
-from raftcache.monitoring.health.writes import UNHEARD_MS
+from raftcache.monitoring.health.observations import UNHEARD_MS
 from raftcache.node.live_events import STATUS_MS, LiveEvents, LiveTopic
 from raftcache.node.scheduler import Task
 from raftcache.status import Status

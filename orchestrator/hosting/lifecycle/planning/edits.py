@@ -194,7 +194,7 @@ class Edits:
         """Name the injected fault that may keep a restarted node from catching up, if any."""
         if (view := self._seen.view) is None:
             return ""
-        if view.diagnose().cuts:
+        if view.diagnose().injected_cuts:
             return "links between the nodes are cut"
         return "disks have injected faults" if view.is_stalled(view.disk_faults) else ""
 

@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.common.text.names import in_order
 from raftcache.monitoring.health.links import cuts_between
-from raftcache.monitoring.health.writes import UNHEARD_MS
+from raftcache.monitoring.health.observations import UNHEARD_MS
 
 from .clusters import conditions, judged, names
 

@@ -7,9 +7,14 @@ import pytest
 
 from orchestrator.verification.simulation.profile import CALM
 from raftcache import alarms
-from raftcache.monitoring.health.observations import Observation, latest_leader, state_of
+from raftcache.monitoring.health.observations import (
+    UNHEARD_MS,
+    Observation,
+    latest_leader,
+    state_of,
+)
 from raftcache.monitoring.health.verdict import assess
-from raftcache.monitoring.health.writes import STALLED_MS, UNHEARD_MS
+from raftcache.monitoring.health.writes import STALLED_MS
 from raftcache.status import Status
 from tests.support.simulated_nodes import pause_disk, ready
 

@@ -8,6 +8,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import CALM
 from raftcache.node.maintenance.state_check import CHECK_TICKS, GRID
+from raftcache.node.membership.contacts import SEND_MS
 from raftcache.node.scheduler import CHECK_MS, TIMERS, Task
 from raftcache.raft.types import Role
 from tests.support.simulated_nodes import (
@@ -36,7 +37,7 @@ def test_idle_nodes_wake_for_little_more_than_heartbeats() -> None:
     cluster, leader, followers = idle_cluster()
     assert cluster.ask(leader, "set", key="a", value="v", ttl_ms=60_000)["ok"]
     cluster.request(followers[0], "watch", key="b", wait_ms=10_000)
-    cluster.run_ms(500)
+    cluster.run_ms(SEND_MS + 500)  # The followers learn of each other's versions.
     turns = Counter()
     cluster.watched["turn"] = [lambda process, _: turns.update([process.name])]
     tasks = [count_tasks(cluster, name) for name in cluster.names]
@@ -52,7 +53,7 @@ def test_idle_nodes_wake_for_little_more_than_heartbeats() -> None:
 def test_an_idle_leader_sends_heartbeats_at_the_same_interval() -> None:
     cluster, leader, followers = idle_cluster()
     route = (leader, followers[0])
-    sent = keep_copies(cluster, lambda source, target, _: (source, target) == route)
+    sent = keep_copies(cluster, lambda a, b, frame: (a, b) == route and frame.messages)
     before = elections(cluster)
 
     gaps = [cluster.run_until(lambda n=count: len(sent) > n) for count in range(40)]
