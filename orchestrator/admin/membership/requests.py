@@ -20,7 +20,7 @@ from ...errors import NoQuorum, Unfinished, UsageError
 from ...progress import Deadline
 from ..access import ClusterAccess, current_view
 from ..cluster import ClusterInfo, Members
-from ..observe.election_wait import allow_for_election
+from ..observe.election_wait import LeaderWait
 from ..sender import INVALID_REQUEST, RETRY_SECONDS, leader_name, reason_of
 from .transfer import transfer_from
 
@@ -30,13 +30,13 @@ ASK_SECONDS = 10.0
 class MembershipRequests:
     """The requests of a membership change. All are idempotent."""
 
-    def __init__(self, cluster: ClusterAccess, state: ClusterInfo, seconds: float = 0) -> None:
+    def __init__(
+        self, cluster: ClusterAccess, state: ClusterInfo, timeout: float | None = None
+    ) -> None:
         self._cluster = cluster
         self._state = state
-        self.has_timeout = seconds > 0
-        """Whether the user has set the time limit, so that no election extends it."""
-        self.seconds = max(ASK_SECONDS + state.extra_seconds, seconds)
-        """The time limit of each request, without the time that a slow link needs."""
+        self.timeout = timeout
+        """The time limit that the user has set. A leader gets at least the usual time to answer."""
 
     def members(self) -> Members:
         """Return the members from the leader.
@@ -68,6 +68,7 @@ class MembershipRequests:
         """
         spec = RequestSpec(fields["op"], fields, Kind.MUTATION, dict)
         why = "no node took the request"
+        began = time.monotonic()
         with closing(self._cluster.admin_sender(self._state)) as sender:
             for left in self._attempts(sender.link_seconds):
                 try:
@@ -80,18 +81,32 @@ class MembershipRequests:
                 else:
                     self._state.saw_leader(leader_name(reply), reply["term"])
                     return msgspec.convert(reply, Members)
-        raise Unfinished(f"not committed after {self.seconds:g} s, but it may be later: {why}")
+        seconds = time.monotonic() - began
+        raise Unfinished(f"not committed after {seconds:.0f} s, but it may be later: {why}")
 
     def transfer_leadership_from(self, leaving: list[str]) -> None:
         """Try to transfer the leadership to a node that stays."""
         transfer_from(self._cluster, self._state, leaving)
 
     def _attempts(self, link_seconds: float) -> Iterator[float]:
-        """Yield the remaining seconds before each attempt. A removed leader causes an election."""
-        seconds = self.seconds + link_seconds
-        deadline = Deadline(seconds if self.has_timeout else None, seconds)
-        while (left := deadline.left) > 0:
-            yield left
+        """Yield the seconds for each attempt.
+
+        The command has seen a leader, but may lose it: a removed leader causes an election.
+        """
+        usual = ASK_SECONDS + self._state.extra_seconds + link_seconds
+        answer = Deadline(None, max(usual, (self.timeout or 0) + link_seconds))
+        election = LeaderWait(usual, self.timeout)
+        left = election.deadline.left
+        quiet = Deadline(None, left / 2)  # No view before this, because silent nodes delay it.
+        has_leader = True
+        while left > 0:
+            yield min(left, usual)
             time.sleep(RETRY_SECONDS)
-            if deadline.left < seconds / 2:  # Not earlier, because silent nodes delay the view.
-                allow_for_election(deadline, current_view(self._cluster, self._state))
+            if quiet.has_passed:
+                view = current_view(self._cluster, self._state)
+                if not has_leader:
+                    answer.on_progress()  # A new leader gets the whole time.
+                has_leader = view.assess().leader is not None
+                if not has_leader and not election.continues(view):
+                    return
+            left = (answer if has_leader and quiet.has_passed else election.deadline).left

@@ -148,7 +148,7 @@ def transfer_leadership(
 def leader_and_term(view: ClusterView) -> tuple[str, int]:
     """Return the leader from which to transfer, and its term; raise NoQuorum if there is none."""
     if view.leader is None or view.term is None:
-        raise NoQuorum("there is no leader to transfer from", hint=f"{PROGRAM} status")
+        raise NoQuorum("there is no leader to transfer from", hint=view.hint_without_leader)
     return view.leader, view.term
 
 

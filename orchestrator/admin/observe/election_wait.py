@@ -14,7 +14,7 @@ from raftcache.monitoring.health.disks import STALLING_DELAY_MS
 from raftcache.monitoring.health.writes import stores_votes
 from raftcache.raft.election_timeout import BACKOFF_MS_MAX
 
-from ...progress import REPORT_WAIT, Deadline
+from ...progress import REPORT_WAIT, Deadline, ProgressNotes
 from .view import ClusterView
 
 ELECTION_SECONDS_MAX = 60.0
@@ -62,6 +62,36 @@ def allow_for_election(deadline: Deadline, view: ClusterView) -> None:
     """Extend a deadline if the view shows an election, unless the user has set the limit."""
     if is_electing(view):
         deadline.extend(ELECTION_SECONDS_MAX)
+
+
+class LeaderWait:
+    """How long a command waits for a leader that it needs, with messages about the progress.
+
+    Args:
+        seconds: how long it waits without seeing an election that can succeed.
+        timeout: the time limit that the user has set, which no election extends.
+    """
+
+    def __init__(self, seconds: float, timeout: float | None) -> None:
+        self._seconds_max = timeout or max(seconds, ELECTION_SECONDS_MAX)
+        self.deadline = Deadline(None, min(seconds, self._seconds_max))
+        self._notes = ProgressNotes(REPORT_WAIT.get())
+
+    def continues(self, view: ClusterView) -> bool:
+        """Return whether a leader may still be elected in time, given a view without one."""
+        if is_electing(view):
+            self.deadline.extend(self._seconds_max)
+        if self.deadline.left <= 0 or view.diagnose().missing_majority():
+            return False
+        summary = view.assess().summary
+        self._notes.say(f"waiting for a leader (up to {self._seconds_max:g} s): {summary}")
+        return True
+
+    def last_view(self, observe: Callable[[], ClusterView]) -> ClusterView:
+        """Return the first view that has a leader, or the view that ends the wait."""
+        while not (view := observe()).assess().leader and self.continues(view):
+            time.sleep(_POLL_SECONDS)
+        return view
 
 
 def polling_views(

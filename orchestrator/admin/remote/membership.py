@@ -1,12 +1,13 @@
 """Admits and removes nodes whose processes run elsewhere."""
 
+from ...errors import TryAgain
 from ..access import current_view
 from ..addresses import parse_address, shown
 from ..cluster import MembershipChange, NodeRecord
 from ..membership.change import ChangeExecutor
 from ..membership.operation import NewNode, Notify, Operation
-from ..membership.requests import MembershipRequests
-from ..observe.failover import await_slow_election
+from ..membership.requests import ASK_SECONDS, MembershipRequests
+from ..observe.election_wait import LeaderWait
 from ..observe.view import ClusterView
 from .access import RemoteAccess
 
@@ -20,10 +21,13 @@ class RemoteOperation(Operation):
 
     def __init__(self, cluster: RemoteAccess, notify: Notify) -> None:
         self._timeout = cluster.timeout
+        self._without_leader: ClusterView | None = None
         state = cluster.load()
         cluster.require_quorum(state)
-        if state.leader is None and not cluster.timeout:  # With a timeout, the requests wait.
-            await_slow_election(lambda: current_view(cluster, state), 0, notify)
+        if state.leader is None:
+            wait = LeaderWait(ASK_SECONDS, self._timeout)
+            view = wait.last_view(lambda: current_view(cluster, state))
+            self._without_leader = None if view.assess().leader else view
         # Now all members are asked: an endpoint may be that of a node which was removed.
         self._members = cluster.look_up().members
         names = dict.fromkeys(member.id for member in self._members.members)
@@ -34,7 +38,14 @@ class RemoteOperation(Operation):
         return current_view(self.cluster, self.cluster.load())
 
     def executor(self) -> ChangeExecutor:
-        """Return an executor that controls no processes."""
+        """Return an executor that controls no processes.
+
+        Raises:
+            TryAgain: the wait for a leader has failed.
+        """
+        if (view := self._without_leader) is not None:
+            message = f"there is no leader, so nothing was done: {view.assess().summary}"
+            raise TryAgain(message, hint=view.hint_without_leader)
         requests = MembershipRequests(self.cluster, self.state, self._timeout)
         return ChangeExecutor(self.state, requests)
 

@@ -17,7 +17,7 @@ from ...admin.selectors import HELP
 from ...display import from_here
 from ...errors import UsageError, reporting_changes
 from ...hosting.config.spec import NODES_MAX
-from ...hosting.membership.commands import begin
+from ...hosting.membership.commands import LocalOperation, begin
 from ..command import CommandCall, argument, command, number, request_timeout, switch, to_seconds
 from ..console import Console
 from ..status_table import view_as_json
@@ -131,7 +131,7 @@ def run_replace(call: CommandCall) -> None:
         bin/cluster replace down --timeout 10m
     """
     options = call.options
-    beginning = begin(call.paths, "replace", call.console.note, given_up=options.nodes)
+    beginning = _begin_here(call, "replace", options.nodes)
     with _reported(call, beginning) as operation:
         operation.replace(options.nodes, options.timeout)
 
@@ -152,7 +152,7 @@ def run_scale(call: CommandCall) -> None:
         bin/cluster scale 1
     """
     options = call.options
-    beginning = begin(call.paths, f"scale {options.size}", call.console.note)
+    beginning = _begin_here(call, f"scale {options.size}")
     with _reported(call, beginning) as operation:
         operation.scale(options.size, options.timeout)
 
@@ -167,11 +167,18 @@ def _node_command(name: str, endpoint: str, others: list[str], *, secure: bool) 
     return f"{command} --keys keys" if secure else command
 
 
+def _begin_here(
+    call: CommandCall, verb: str, given_up: Sequence[str] = ()
+) -> AbstractContextManager[LocalOperation]:
+    timeout = call.options.timeout
+    return begin(call.paths, verb, call.console.note, given_up=given_up, timeout=timeout)
+
+
 @contextmanager
 def _begin(call: CommandCall, verb: str, given_up: Sequence[str] = ()) -> Iterator[Operation]:
     """Begin an operation on the cluster of this command, on this host or on others."""
     if call.remote is None:
-        with begin(call.paths, verb, call.console.note, given_up=given_up) as operation:
+        with _begin_here(call, verb, given_up) as operation:
             yield operation
     else:
         from ...admin.remote.membership import RemoteOperation
@@ -198,9 +205,10 @@ def _report(console: Console, operation: Operation, seconds: float) -> None:
         _print_outcome(console, outcome)
     if operation.outcomes:
         voters = "1 node votes" if view.size == 1 else f"{view.size} nodes vote"
+        leader = f"{view.leader} leads term {view.term}" if view.leader else "no node leads yet"
         console.say(
             f"\n{_summary(operation.outcomes)}: {voters} now, {view.quorum} must agree; "
-            f"{view.leader} leads term {view.term}  ({seconds:.1f} s)"
+            f"{leader}  ({seconds:.1f} s)"
         )
     console.document(
         changes=[msgspec.to_builtins(outcome) for outcome in operation.outcomes],

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.operation import NewNode, Notify, Operation, names_in
 from ...admin.membership.transfer import Transfer
-from ...admin.observe.election_wait import polling_views
+from ...admin.observe.election_wait import LeaderWait
 from ...admin.observe.view import ClusterView
 from ...errors import CheckFailed, NoQuorum, OrchestratorError, TryAgain
 from ..access import LocalAccess, observe_once, require_running
@@ -31,9 +31,12 @@ class LocalOperation(Operation):
 
     state: ClusterState
 
-    def __init__(self, paths: Paths, state: ClusterState, notify: Notify) -> None:
+    def __init__(
+        self, paths: Paths, state: ClusterState, notify: Notify, timeout: float | None = None
+    ) -> None:
         super().__init__(LocalAccess(paths), state, [node.name for node in state.nodes], notify)
         self.paths = paths
+        self._timeout = timeout
         self.new_settings: Spec | None = None
         """The settings of added nodes; None: the accepted settings, with the timings in force."""
         self.gone: set[str] = set()
@@ -42,16 +45,14 @@ class LocalOperation(Operation):
 
     def observe(self) -> ClusterView:
         """Return the state of the nodes; if there is an election, wait for its end."""
-        seconds = ELECTION_SECONDS * self.state.slowness
-        for view in polling_views(lambda: observe_once(self.paths, self.state), seconds):
-            if view.assess().leader or view.diagnose().missing_majority():
-                break
+        wait = LeaderWait(ELECTION_SECONDS * self.state.slowness, self._timeout)
+        view = wait.last_view(lambda: observe_once(self.paths, self.state))
         self.state.saw_leader(view.leader, view.term)
         return view
 
     def executor(self) -> LocalExecutor:
         """Return an executor that returns once new nodes are voters."""
-        effects = MembershipEffects(self.paths, self.state, self.new_settings)
+        effects = MembershipEffects(self.paths, self.state, self.new_settings, self._timeout)
         return LocalExecutor(self.state, effects, notify=self.notify)
 
     def remove(self, texts: Sequence[str], *, by_name: bool = False) -> None:
@@ -116,19 +117,27 @@ class LocalOperation(Operation):
 
 @contextmanager
 def begin(
-    paths: Paths, verb: str, notify: Notify = lambda _: None, *, given_up: Sequence[str] = ()
+    paths: Paths,
+    verb: str,
+    notify: Notify = lambda _: None,
+    *,
+    given_up: Sequence[str] = (),
+    timeout: float | None = None,
 ) -> Iterator[LocalOperation]:
-    """Lock the cluster for an operation; ``given_up`` selects the nodes it removes or replaces."""
+    """Lock the cluster for an operation; ``given_up`` selects the nodes it removes or replaces.
+
+    ``timeout`` limits the wait for a leader.
+    """
     load_existing(paths)  # the lock file needs the folder
     with locked(paths, verb):
         state = load_existing(paths)
-        operation = LocalOperation(paths, state, notify)
+        operation = LocalOperation(paths, state, notify, timeout)
         if state.change is not None:
             if state.change.step != PLANNED and operation.view.obstacle():
                 require_quorum(operation.view)
             resolve_interrupted(state, operation.executor(), notify, given_up=names_in(given_up))
             before = operation.before
-            operation = LocalOperation(paths, state, notify)
+            operation = LocalOperation(paths, state, notify, timeout)
             operation.gone = set(before) - set(operation.before)
         try:
             yield operation

@@ -31,8 +31,14 @@ class MembershipEffects(MembershipRequests):
 
     _state: ClusterState
 
-    def __init__(self, paths: Paths, state: ClusterState, new_settings: Spec | None = None) -> None:
-        super().__init__(LocalAccess(paths), state)
+    def __init__(
+        self,
+        paths: Paths,
+        state: ClusterState,
+        new_settings: Spec | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        super().__init__(LocalAccess(paths), state, timeout)
         self._paths = paths
         self._new_settings = new_settings
         self._supervisor = Supervisor(paths)

@@ -10,17 +10,21 @@ import pytest
 from msgspec.structs import replace
 
 from orchestrator.admin.access import await_condition
+from orchestrator.admin.cluster import MembershipChange
+from orchestrator.admin.membership.change import ChangeExecutor
 from orchestrator.admin.membership.requests import MembershipRequests
 from orchestrator.admin.membership.transfer import transfer_leadership
-from orchestrator.admin.observe.election_wait import is_electing, polling_views
+from orchestrator.admin.observe.election_wait import LeaderWait, is_electing, polling_views
 from orchestrator.admin.observe.failover import Failover
+from orchestrator.admin.remote.membership import RemoteOperation
 from orchestrator.admin.snapshots import await_expected_leader
 from orchestrator.cli.commands.process import after_slow_election
-from orchestrator.errors import NoQuorum, TryAgain
+from orchestrator.errors import TryAgain, Unfinished
 from orchestrator.hosting import selection
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import locked, new_state
 from orchestrator.progress import reporting_waits
+from raftcache.errors import RequestError
 from tests.support.fake_node import refusal
 from tests.support.views import (
     ELECTED,
@@ -195,7 +199,7 @@ def test_wait_keeps_a_timeout_and_names_its_limit(slow, timeout, limit):
 
 @pytest.mark.parametrize(("timeout", "leader"), [(None, "n2"), (40, "n2"), (20, None)])
 def test_a_snapshot_waits_for_an_election_within_its_timeout(slow, timeout, leader):
-    assert await_expected_leader(slow, ELECTING, timeout).leader == leader
+    assert await_expected_leader(slow, slow.load(), ELECTING, timeout).leader == leader
 
 
 @pytest.mark.parametrize(("election", "notes"), [(0, []), (3, []), (4, [WAITING]), (35, [WAITING])])
@@ -242,14 +246,95 @@ def test_a_failed_transfer_does_not_claim_that_the_old_leader_still_leads(slow):
         slow.transfer("n2")
 
 
-@pytest.mark.parametrize(
-    ("timeout", "election", "waited"), [(0, 0, 10), (0, inf, 60), (20, inf, 20)]
+STALLED = with_n3(answering("n3", disk={"write_ms": 3_000}))
+PARTITIONED = replace(
+    ELECTING,
+    nodes=[
+        KILLED,
+        answering("n2", incarnation=1, hears={"n3#1": False}),
+        answering("n3", incarnation=1, hears={"n2#1": False}),
+    ],
 )
-def test_requests_for_the_members_wait_for_an_election(slow, timeout, election, waited):
-    slow.seconds, slow.after = election, NO_MAJORITY
-    reply = {"node": "n2", "term": 5, "leader": None}
-    slow.admin_sender = lambda _: Mock(link_seconds=0, send=lambda *_: reply)
 
-    with pytest.raises(NoQuorum):
-        MembershipRequests(slow, slow.load(), timeout).members()
+
+@pytest.mark.parametrize(
+    ("timeout", "election", "after", "waited"),
+    [
+        (None, 35, ELECTED, 35),
+        (None, inf, None, 60),
+        (2, inf, None, 2),
+        (90, inf, None, 90),
+        (90, 0, STALLED, 3),
+        (90, 0, PARTITIONED, 0),
+        (None, 20, PARTITIONED, 20),
+        (None, 20, NO_MAJORITY, 20),
+    ],
+)
+def test_the_wait_for_a_leader_lasts_only_while_a_majority_can_vote(
+    slow, timeout, election, after, waited
+):
+    slow.seconds, slow.after = election, after
+
+    LeaderWait(3, timeout).last_view(slow.observe)
+
     assert slow.now == waited
+    assert len(slow.notes) == max(0, waited - 1) // 2
+    assert all(note.startswith("waiting for a leader (up to ") for note in slow.notes)
+
+
+@pytest.mark.parametrize(
+    ("timeout", "election", "waited"), [(0, inf, 60), (4, inf, 4), (0, 0, 0), (20, 7, 7)]
+)
+def test_a_command_for_other_hosts_waits_once_and_then_sends_nothing(
+    slow, timeout, election, waited
+):
+    slow.seconds, slow.after = election, PARTITIONED
+    slow.is_remote, slow.timeout, slow.require_quorum = True, timeout, lambda _: None
+    members = [SimpleNamespace(id=name) for name in ("n1", "n2", "n3")]
+    slow.look_up = lambda: SimpleNamespace(members=SimpleNamespace(members=members))
+
+    with pytest.raises(TryAgain, match="there is no leader, so nothing was done"):
+        RemoteOperation(slow, lambda _: None).remove(["n3"])
+    assert slow.now == waited
+
+
+def unanswered_until(slow, answered_from=inf):
+    """Let requests take all of their time, and fail, unless they begin late enough."""
+
+    def send(_spec, seconds):
+        if slow.now >= answered_from:
+            return {"node": "n2", "term": 5, "leader": {"id": "n2"}, "members": []}
+        slow.now += seconds - 1  # The pause before a retry takes the last second.
+        raise RequestError("timeout")
+
+    slow.admin_sender = lambda _: Mock(link_seconds=0, send=send, node="")
+
+
+@pytest.mark.parametrize(
+    ("timeout", "election", "after", "waited"),
+    [
+        (None, 0, NO_MAJORITY, 10),
+        (None, inf, None, 60),
+        (3, inf, None, 3),
+        (20, inf, None, 20),
+        (120, 0, PARTITIONED, 10),
+        (None, 0, ELECTED, 10),
+        (3, 0, ELECTED, 10),
+        (25, 0, ELECTED, 25),
+    ],
+)
+def test_a_change_that_loses_its_leader_waits_like_the_command(
+    slow, timeout, election, after, waited
+):
+    slow.seconds, slow.after = election, after
+    unanswered_until(slow)
+    executor = ChangeExecutor(slow.load(), MembershipRequests(slow, slow.load()))
+
+    with pytest.raises(Unfinished, match=f"not committed after {waited} s"):
+        executor.begin(MembershipChange(words="add n4", added=["n4"]), seconds=timeout)
+
+
+def test_requests_for_the_members_outlast_an_election(slow):
+    unanswered_until(slow, slow.seconds)
+
+    assert MembershipRequests(slow, slow.load()).members().members == []

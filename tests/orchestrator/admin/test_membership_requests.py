@@ -88,7 +88,7 @@ def test_requests_fail_at_the_deadline_if_no_node_runs(cluster, monkeypatch):
 
     with pytest.raises(NoQuorum, match="there is no leader"):
         MembershipRequests(access, state).members()
-    with pytest.raises(TryAgain, match=r"not committed after 0\.1 s"):
+    with pytest.raises(TryAgain, match=r"not committed after \d+ s"):
         MembershipRequests(access, state).commit(ADD)
 
 

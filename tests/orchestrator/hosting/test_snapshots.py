@@ -330,7 +330,8 @@ def test_a_save_waits_for_a_leader_that_is_busy_or_being_elected(
     tmp_path: Path, monkeypatch, is_remote
 ) -> None:
     def without_leader(observe):
-        return lambda *given: msgspec.structs.replace(observe(*given), leader=None)
+        leaders = iter([None, None])
+        return lambda *given: msgspec.structs.replace(observe(*given), leader=next(leaders, "n1"))
 
     with TemporaryCluster(1, prefix="raftcache-test-") as site:
         site.up()
