@@ -39,8 +39,8 @@ _IGNORES_SIZE = (
 _LEARNS_NOTHING = (
     Edit(
         f"{_ROUTING}:RoutedCall._learn",
-        "if not self._trouble or was_slow:",
-        "if not self._trouble and not self._silences:",
+        "if not troubled or was_slow:",
+        "if not troubled and not self._silences:",
     ),
 )
 _LEAVES_THE_LEADER = (
