@@ -22,6 +22,10 @@ class ReadinessTracker:
         self._ticks = 0
         self._reached: Index = 0
         """The goal of the last round if it ended in time, else 0."""
+        self._awaited: Index | None = None
+        """The first entry that was not committed at the last tick; None if there was none."""
+        self.commit_wait_ticks = 0
+        """For how long a leader has had entries without committing any."""
 
     def on_tick(self, ticks: int = 1) -> None:
         """Count the ticks of this round, and start the next one when it is complete."""
@@ -31,6 +35,7 @@ class ReadinessTracker:
             self._goal = 0
             self._ticks = 0
             self._reached = 0
+        self._time_commit(ticks)
         self._ticks += ticks
         is_over = self._has_applied(self._goal)
         if is_over:
@@ -54,6 +59,13 @@ class ReadinessTracker:
         # A node that installs a snapshot has lost what it had applied.
         is_of_this_term = self._term == state.current_term
         return is_of_this_term and self._is_in_time and self._has_applied(self._reached)
+
+    def _time_commit(self, ticks: int) -> None:
+        state = self._node.raft.state
+        waits = state.role is Role.LEADER and state.commit_index < state.log.last_index
+        before, self._awaited = self._awaited, state.commit_index + 1 if waits else None
+        is_same = waits and before == self._awaited
+        self.commit_wait_ticks = self.commit_wait_ticks + ticks if is_same else 0
 
     @property
     def _leader_commit(self) -> Index:

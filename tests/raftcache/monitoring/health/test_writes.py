@@ -16,6 +16,7 @@ from raftcache.monitoring.health.observations import (
 from raftcache.monitoring.health.verdict import assess
 from raftcache.monitoring.health.writes import STALLED_MS
 from raftcache.status import Status
+from tests.support.simulated_links import limit_bandwidth
 from tests.support.simulated_nodes import pause_disk, ready
 
 from .clusters import judged, names
@@ -136,6 +137,31 @@ def test_a_follower_on_another_host_stores_while_its_leader_hears_it(
     assert judged(3, n1=leader, n2=FAULTS["stalled"], n3=third, is_local=False).writes == writes
 
 
+@pytest.mark.parametrize(
+    ("wait_ms", "timeout_ms", "follower", "health", "writes"),
+    [
+        (UNHEARD_MS - 1, 300, "fine", "ok", ""),
+        (UNHEARD_MS, 300, "fine", "degraded", "wait"),
+        (UNHEARD_MS, 60_000, "fine", "ok", ""),
+        (UNHEARD_MS, 300, "slow", "degraded", ""),
+    ],
+)
+def test_writes_wait_while_the_leader_commits_nothing(
+    wait_ms, timeout_ms, follower, health, writes
+):
+    leader = {"commit_wait_ms": wait_ms, "settings": {"election_timeout_max_ms": timeout_ms}}
+
+    found = judged(3, n1=leader, n2=FAULTS[follower])
+
+    assert (found.health, found.writes) == (health, writes)
+
+
+def test_the_links_are_not_blamed_while_a_necessary_follower_catches_up():
+    health = judged(3, n1={"commit_wait_ms": UNHEARD_MS}, n2={"caught_up": False}, n3="killed")
+
+    assert health.problems == ("writes wait: no majority stores the entries of the leader n1",)
+
+
 def test_lost_files_are_named_although_the_leader_does_not_answer():
     lost = {"alarms": [alarms.log_deleted(["wal"], "")]}
 
@@ -167,6 +193,24 @@ def health_of(cluster):
     nodes = [Observation(name, state_of(status), status) for name, status in statuses.items()]
     nodes += [Observation(name, "killed") for name in cluster.names if name not in running]
     return assess(nodes, latest_leader(nodes, is_local=True), is_local=True)
+
+
+def test_the_verdict_admits_that_a_large_value_holds_up_writes_on_thin_links():
+    cluster, leader, _ = ready()
+    cluster.run_ms(2 * UNHEARD_MS)
+    limit_bandwidth(cluster, 100)
+
+    call = cluster.request(leader, "set", key=b"k", value=bytes(1_000_000), timeout_ms=30_000)
+    cluster.run_ms(UNHEARD_MS - 500)
+    assert health_of(cluster).health == "ok"
+
+    cluster.run_ms(1_000)
+    health = health_of(cluster)
+    assert (health.health, health.writes, health.may_fail) == ("degraded", "wait", 0)
+    assert "MTU" in health.problems[0]
+
+    cluster.run_until(lambda: call.replies, within_ms=60_000)
+    cluster.run_until(lambda: not health_of(cluster).writes)
 
 
 def fill_disk(cluster, name):
