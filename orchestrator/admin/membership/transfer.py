@@ -130,7 +130,10 @@ def transfer_leadership(
             outcome = f"{leader} was asked to transfer the leadership, but no new leader is known"
         raise view.add_faults_to(TryAgain(outcome, hint=f"{PROGRAM} status   shows why"))
     if found.node == leader or target not in {None, found.node}:
-        notify(f"warning: {found.node} won the election instead of {target or 'another node'}")
+        notify(
+            f"warning: {found.node} won the election instead of {target or 'another node'}: "
+            "a transfer needs an election within one election timeout"
+        )
     state.saw_leader(found.node, found.term or 0)
     if cluster.is_remote:  # the times in the status are those of another host's clock
         after_ms = round(time.monotonic() * 1000 - began_ms, 1)

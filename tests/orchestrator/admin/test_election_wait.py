@@ -230,9 +230,12 @@ def test_a_fault_command_waits_for_an_election_only_by_default(slow, waited, dur
     assert (found.leader, found.waited_seconds) == outcome
 
 
+WHY = "a transfer needs an election within one election timeout"
+
+
 @pytest.mark.parametrize(
     ("target", "warnings"),
-    [(None, []), ("n2", []), ("n3", ["warning: n2 won the election instead of n3"])],
+    [(None, []), ("n2", []), ("n3", [f"warning: n2 won the election instead of n3: {WHY}"])],
 )
 def test_a_transfer_waits_for_its_election_and_names_another_winner(slow, target, warnings):
     assert slow.transfer(target).leader == "n2"
