@@ -65,6 +65,8 @@ def discover(endpoints: Sequence[str], prober: Prober, seconds: float = 0) -> Fo
     )
     working = {status.node: endpoint for endpoint, status in statuses.items()}
     told = max(statuses.values(), key=lambda status: bool(status.cluster_id))
+    # The nodes that answer first are the nearest. The others may be far from them.
+    link_seconds = max(link_seconds, told.distant_reply_ms / 1_000)
     state = ClusterInfo(
         cluster=told.cluster,
         cluster_id=told.cluster_id,

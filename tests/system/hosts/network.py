@@ -12,6 +12,7 @@ from orchestrator.hosting.credentials import CredentialFolder
 from raftcache.client import Client, RequestError
 from tests.support.leftovers import clean_up_after_the_run
 from tests.support.paths import ROOT
+from tests.support.shell import run_here
 from tests.support.waiting import wait_until
 
 from .switch import CUT, Link, Switch, open_tap
@@ -150,6 +151,11 @@ class Network:
         """Return a client on the host of the test."""
         settings = {"key": self.client_key, **settings}
         return Client([host.endpoint for host in hosts or self.hosts[:3]], **settings)
+
+    def command(self, *arguments):
+        """Run a command on the host of the test; return its exit code, output and errors."""
+        endpoints = ",".join(host.address for host in self.hosts[:3])
+        return run_here(*arguments, "--endpoints", endpoints)
 
     def leader(self, hosts=None):
         """Return the host whose node leads, out of those that run a node."""

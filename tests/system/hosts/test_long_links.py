@@ -63,7 +63,7 @@ def test_with_the_shipped_timings_distant_nodes_form_a_cluster_and_rejoin_it(net
     common_leader(hosts)
 
 
-def test_with_the_rendered_timings_a_gateway_beside_a_follower_serves(network):
+def test_with_the_rendered_timings_status_and_a_gateway_work_beside_a_follower(network):
     hosts = network.hosts[:3]
     spec = with_round_trip(Spec(), ROUND_TRIP_MS)
     timeout = f"{spec.election_timeout_min_ms}ms-{spec.election_timeout_max_ms}ms"
@@ -72,10 +72,11 @@ def test_with_the_rendered_timings_a_gateway_beside_a_follower_serves(network):
         host.start(f"--raft-heartbeat={spec.heartbeat_ms}ms", f"--raft-election-timeout={timeout}")
     leader = common_leader(hosts)
     term = leader.status()["term"]
-    for host in hosts:  # From now on, the test is beside a follower.
-        network.switch.set_link("observer", host.name, LONG if host is leader else Link())
-        network.switch.set_link(host.name, "observer", LONG if host is leader else Link())
     follower = next(host for host in hosts if host is not leader)
+    for host in hosts:  # From now on, the test is beside a follower.
+        network.switch.set_link("observer", host.name, Link() if host is follower else LONG)
+        network.switch.set_link(host.name, "observer", Link() if host is follower else LONG)
+    wait_until(lambda: network.command("status")[0] == 0, "a status that sees all nodes")
     command = [sys.executable, "-m", "orchestrator.cli", "gateway", "--redis", "127.0.0.1:7479"]
     command += ["--endpoints", follower.address]
 

@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from tests.support.shell import run_here
 from tests.support.waiting import wait_until
 
 from .network import CUT, Link
@@ -14,16 +13,11 @@ pytestmark = pytest.mark.processes
 NETWORK = "check the network"
 
 
-def command(cluster, *arguments):
-    endpoints = ",".join(host.address for host in cluster.hosts[:3])
-    return run_here(*arguments, "--endpoints", endpoints)
-
-
 def await_assessment(cluster, verdict, advice):
     """Return the exit code of `status` and its assessment, once they have this advice."""
 
     def found():
-        code, out, _ = command(cluster, "status", "--json")
+        code, out, _ = cluster.command("status", "--json")
         health = json.loads(out)["assessment"]
         return health["verdict"] == verdict and advice in str(health["advice"]) and (code, health)
 
@@ -32,7 +26,7 @@ def await_assessment(cluster, verdict, advice):
 
 def test_commands_do_not_wait_for_an_election_in_a_partition(cluster, tmp_path):
     first, second, third = cluster.hosts[:3]
-    assert command(cluster, "wait")[0] == 0
+    assert cluster.command("wait")[0] == 0
     pairs = [(first, second), (first, third), (second, third)]
     for pair in pairs:
         cluster.link(*pair, CUT)
@@ -48,21 +42,21 @@ def test_commands_do_not_wait_for_an_election_in_a_partition(cluster, tmp_path):
         (["transfer"], 69),
         (["snapshot", "save", str(tmp_path / "saved")], 69),
     ]:
-        code, out, err = command(cluster, *arguments)
+        code, out, err = cluster.command(*arguments)
         assert code == expected, err
         assert NETWORK in out + err, arguments
         assert "heal" not in out + err
         assert "waiting for a leader" not in err
     for pair in pairs:
         cluster.link(*pair, Link())
-    assert command(cluster, "wait")[0] == 0
+    assert cluster.command("wait")[0] == 0
     await_assessment(cluster, "ok", "")
 
 
 def test_no_node_may_fail_while_the_followers_of_an_idle_cluster_are_cut_apart(cluster):
-    assert command(cluster, "wait")[0] == 0
+    assert cluster.command("wait")[0] == 0
     first, second, _ = cluster.hosts[:3]
-    assert command(cluster, "transfer", "n3")[0] == 0
+    assert cluster.command("transfer", "n3")[0] == 0
 
     cluster.switch.set_link(first.name, second.name, CUT)
 
