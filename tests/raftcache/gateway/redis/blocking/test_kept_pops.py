@@ -4,11 +4,14 @@ A write is made to wait by refusing it for lack of memory, or by an outage. Othe
 it, as the acknowledgement could.
 """
 
+import asyncio
 import socket
+import threading
 
 import pytest
 
 from raftcache.common.system.tcp_keepalive import reset_on_close
+from raftcache.gateway.redis.backend.quorum import Quorum
 from raftcache.gateway.redis.blocking import unacknowledged
 from raftcache.gateway.redis.connections import receipts
 from raftcache.operations import HELD_PREFIX
@@ -332,6 +335,23 @@ def test_a_subscription_that_a_stop_interrupts_requeues_nothing(cluster, recorde
     cluster.gateway.begin_stop()
     assert recorder.is_closed()
     cluster.recover()
+    cluster.gateway.stop()
+
+    assert not await_outcome(cluster)
+
+
+def test_a_stop_waits_for_its_acknowledgements_unless_a_probe_has_failed(cluster, monkeypatch):
+    take_job(cluster)
+    is_probed = threading.Event()
+    monkeypatch.setattr(Quorum, "is_recovering", property(lambda _: not is_probed.is_set()))
+    await_resolved = unacknowledged.UnacknowledgedPops.await_resolved
+
+    def probe_meanwhile(pops):
+        asyncio.get_running_loop().call_later(0.05, is_probed.set)
+        return await_resolved(pops)
+
+    monkeypatch.setattr(unacknowledged.UnacknowledgedPops, "await_resolved", probe_meanwhile)
+
     cluster.gateway.stop()
 
     assert not await_outcome(cluster)
