@@ -12,7 +12,7 @@ from raftcache.transport import link_probe, peer_connection
 from raftcache.transport.link_probe import INTERVAL_MS, QUIET_MS, LinkProbe
 from tests.support.waiting import wait_until
 
-from .peers import PEER, Clock, is_reached, listening
+from .peers import PEER, Clock, endpoint_of, is_reached, listening
 
 WEEK_MS = 7 * 24 * 3_600_000
 
@@ -94,6 +94,18 @@ def test_both_connections_to_a_distant_peer_get_longer_limits(context, clock, mo
         connection = clock.peers._connections[PEER]
         for dealer in (connection.dealer, connection.bulk):
             assert dealer.getsockopt(zmq.HANDSHAKE_IVL) == 3 * peer_connection.HANDSHAKE_MS
+
+
+def test_an_open_connection_is_not_replaced_for_longer_limits(context, clock):
+    with closing(listening(context)) as peer:
+        clock.peers.connect(PEER, endpoint_of(peer))
+        is_reached(clock, peer)
+        connection = clock.peers._connections[PEER]
+
+        connection.probe.scale = 2
+        clock.pass_by(100)
+
+        assert clock.peers._connections[PEER] is connection
 
 
 def test_each_reason_is_logged_once_for_each_outage(listener, caplog):
