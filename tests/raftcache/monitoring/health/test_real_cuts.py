@@ -118,3 +118,27 @@ def test_a_follower_of_any_release_is_not_ready_if_its_leader_does_not_hear_it(
 
     assert health.node("n3").word == word
     assert (health.verdict, health.may_fail) == (("ok", 1) if word == "ready" else ("degraded", 0))
+
+
+def test_a_node_that_is_down_is_not_said_to_be_in_touch():
+    nodes = hearing(3, cuts_between([["n1"], ["n2"]]))
+
+    assert f"cut: n1 | n2:  {NETWORK}" in judged(3, None, **{**nodes, "n3": "killed"}).advice
+
+
+def test_differing_credentials_are_named_before_the_network():
+    nodes = hearing(3, {("n2", "n1"), ("n2", "n3")})
+    nodes["n2"]["trusted_keys"] = "revoked"
+
+    health = judged(3, everyone={"trusted_keys": "usual"}, **nodes)
+
+    assert health.advice[0].startswith("cut: nobody hears n2:  check the credentials, or else the")
+
+
+@pytest.mark.parametrize(("term", "verdict"), [(0, "no leader"), (1, "no quorum")])
+def test_nodes_have_lost_nothing_while_they_create_their_cluster(term, verdict):
+    new = {"role": "joining", "term": 0, "voters": []}
+
+    health = judged(3, None, n1={"role": "pre_candidate", "term": term}, n2=new, n3=new)
+
+    assert (health.verdict, bool(health.advice)) == (verdict, bool(term))
