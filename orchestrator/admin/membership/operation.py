@@ -118,13 +118,14 @@ class Operation(ABC):
         seconds: float | None = None,
     ) -> None:
         """Carry out a planned change, and warn if it results in an even number of nodes."""
+        executor = self.executor()
         size = len(self.before) + len(change.added) - len(change.removed)
         if size != len(self.before) and size % 2 == 0:
             self.notify(
                 f"warning: {size} nodes tolerate no more failures than {size - 1}; an odd number "
                 "is better"
             )
-        self.outcomes.append(self.executor().begin(change, records, seconds=seconds))
+        self.outcomes.append(executor.begin(change, records, seconds=seconds))
         self.view = self.observe()
 
     @abstractmethod

@@ -75,6 +75,7 @@ class LeaderWait:
     def __init__(self, seconds: float, timeout: float | None) -> None:
         self._seconds_max = timeout or max(seconds, ELECTION_SECONDS_MAX)
         self.deadline = Deadline(None, min(seconds, self._seconds_max))
+        self._began = time.monotonic()
         self._notes = ProgressNotes(REPORT_WAIT.get())
 
     def continues(self, view: ClusterView) -> bool:
@@ -84,7 +85,8 @@ class LeaderWait:
         if self.deadline.left <= 0 or view.diagnose().missing_majority():
             return False
         summary = view.assess().summary
-        self._notes.say(f"waiting for a leader (up to {self._seconds_max:g} s): {summary}")
+        waited = f"{time.monotonic() - self._began:.0f} s of at most {self._seconds_max:g} s"
+        self._notes.say(f"waiting for a leader ({waited}): {summary}")
         return True
 
     def last_view(self, observe: Callable[[], ClusterView]) -> ClusterView:

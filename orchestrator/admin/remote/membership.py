@@ -22,14 +22,15 @@ class RemoteOperation(Operation):
     def __init__(self, cluster: RemoteAccess, notify: Notify) -> None:
         self._timeout = cluster.timeout
         self._without_leader: ClusterView | None = None
-        state = cluster.load()
+        wait = LeaderWait(ASK_SECONDS, self._timeout)  # Silent nodes delay each look at the nodes.
+        found = cluster.look_up()
+        state = found.state
         cluster.require_quorum(state)
         if state.leader is None:
-            wait = LeaderWait(ASK_SECONDS, self._timeout)
             view = wait.last_view(lambda: current_view(cluster, state))
             self._without_leader = None if view.assess().leader else view
         # Now all members are asked: an endpoint may be that of a node which was removed.
-        self._members = cluster.look_up().members
+        self._members = (found if self._without_leader else cluster.look_up()).members
         names = dict.fromkeys(member.id for member in self._members.members)
         super().__init__(cluster, state, list(names), notify)
 

@@ -29,7 +29,8 @@ _TIMEOUT = argument(
     "--timeout",
     type=to_seconds,
     metavar="60s",
-    help="how long a new node may take to catch up (default: until it makes no progress for 60s)",
+    help="how long to wait for a leader, and for a new node to catch up (default: until there is "
+    "no progress for 60s)",
 )
 
 
@@ -99,7 +100,8 @@ def run_remove(call: CommandCall) -> None:
 
     A leader among them transfers its leadership first. Their data directories are kept in
     .cluster/nodes under another name. Refused if the remaining nodes would have no quorum. With
-    --endpoints, NODES are names, and the processes run until you stop them.
+    --endpoints, NODES are names, and the processes run until you stop them. --timeout also limits
+    the wait for a leader.
 
     Examples:
         bin/cluster remove n4

@@ -282,7 +282,7 @@ def test_the_wait_for_a_leader_lasts_only_while_a_majority_can_vote(
 
     assert slow.now == waited
     assert len(slow.notes) == max(0, waited - 1) // 2
-    assert all(note.startswith("waiting for a leader (up to ") for note in slow.notes)
+    assert all(note.startswith("waiting for a leader (") for note in slow.notes)
 
 
 @pytest.mark.parametrize(
@@ -294,7 +294,9 @@ def test_a_command_for_other_hosts_waits_once_and_then_sends_nothing(
     slow.seconds, slow.after = election, PARTITIONED
     slow.is_remote, slow.timeout, slow.require_quorum = True, timeout, lambda _: None
     members = [SimpleNamespace(id=name) for name in ("n1", "n2", "n3")]
-    slow.look_up = lambda: SimpleNamespace(members=SimpleNamespace(members=members))
+    slow.look_up = lambda: SimpleNamespace(
+        state=slow.load(), members=SimpleNamespace(members=members)
+    )
 
     with pytest.raises(TryAgain, match="there is no leader, so nothing was done"):
         RemoteOperation(slow, lambda _: None).remove(["n3"])
