@@ -29,10 +29,10 @@ class Contacts:
         timeout_ms = node.raft.state.options.election_ticks_max * node.tick_ms
         self._silence_ms = max(SILENCE_MS, timeout_ms)
         self._heard_ms: dict[ServerId, int] = {}
-        self._circumstances: object = None
+        self._report_from_ms: dict[ServerId, int] = {}
+        """From when on this node has been sending long enough to report on each member."""
+        self._rules: object = None
         self._checked_ms = self._send_ms = 0
-        self._report_ms = 0
-        """From when on this node reports whom it hears."""
 
     def on_tick(self) -> None:
         """Send the empty frames if they are due."""
@@ -51,24 +51,31 @@ class Contacts:
         self._heard_ms[source] = now_ms
         if now_ms - heard_ms >= self._silence_ms:
             # The network has changed. Give the other links the time to connect again, too.
-            self._report_ms = max(self._report_ms, now_ms + self._silence_ms // 2)
+            for member, from_ms in self._report_from_ms.items():
+                self._report_from_ms[member] = max(from_ms, now_ms + self._silence_ms // 2)
 
     def report(self) -> dict[ServerId, bool]:
-        """Return for each other member whether it is heard; nothing while that is uncertain."""
+        """Return for each other member whether it is heard, unless that is still uncertain."""
         self._check_circumstances()
         now_ms = self._node.now_ms
-        if now_ms < self._report_ms or self._node.raft.state.is_retired:
-            return {}
-        return {member: now_ms - ms < self._silence_ms for member, ms in self._heard_ms.items()}
+        return {
+            member: now_ms - self._heard_ms[member] < self._silence_ms
+            for member, from_ms in self._report_from_ms.items()
+            if now_ms >= from_ms and not self._node.raft.state.is_retired
+        }
 
     def _check_circumstances(self) -> None:
-        """Begin again after a start, a pause, or a change of the members or the injected faults."""
+        """Follow the members. Begin again after a pause, or a change of the injected faults."""
         node = self._node
-        now_ms, peers = node.now_ms, tuple(node.raft.state.peers())
-        circumstances = (peers, node.faults and node.faults.rules)
+        now_ms, peers = node.now_ms, set(node.raft.state.peers())
+        rules = node.faults and node.faults.rules
         was_paused = now_ms - self._checked_ms > self._silence_ms // 2
         self._checked_ms = now_ms
-        if was_paused or circumstances != self._circumstances:
-            self._circumstances = circumstances
-            self._heard_ms = dict.fromkeys(peers, now_ms)
-            self._report_ms = now_ms + self._silence_ms
+        if was_paused or rules != self._rules:
+            self._rules, self._heard_ms, self._report_from_ms = rules, {}, {}
+        for member in sorted(self._heard_ms.keys() ^ peers):
+            if member in peers:
+                self._heard_ms[member] = now_ms
+                self._report_from_ms[member] = now_ms + self._silence_ms
+            else:
+                del self._heard_ms[member], self._report_from_ms[member]

@@ -70,3 +70,16 @@ def test_a_node_that_returns_is_never_called_cut_off(fault, repair):
     getattr(cluster, repair)(absent)
 
     assert_no_cut_for(cluster, 2 * SILENCE_MS)
+
+
+def test_a_change_of_the_members_hides_no_known_cut():
+    cluster, leader, (sender, receiver) = elected()
+    cluster.network.cut({(sender, receiver)})
+    cluster.run_ms(SILENCE_MS + 500)
+
+    newcomer = {"id": "n4", "client": "tcp://n4:1", "peer": "tcp://n4:2"}
+    assert cluster.ask(leader, "member_add", admin=True, learner=True, **newcomer)["ok"]
+    cluster.run_ms(500)
+
+    assert len(cluster.process(receiver).server.raft.state.peers()) == 3
+    assert cuts(cluster) == {(sender, receiver)}
