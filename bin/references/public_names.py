@@ -206,8 +206,8 @@ CLASSES = {
     "ClusterView": Names(
         "health leader node nodes quorum ready running term",
         internal="""add_faults_to alarms answering assess candidates cluster describe_disk_faults
-        describe_faults diagnose differing_keys disk_faults faults is_stalled links
-        listed_disk_faults obstacle reported select size statuses supervisor_running""",
+        describe_faults diagnose differing_keys disk_faults faults hint_without_leader is_stalled
+        links listed_disk_faults obstacle reported select size statuses supervisor_running""",
         origin="Cluster.status",
     ),
     "Failover": Names(

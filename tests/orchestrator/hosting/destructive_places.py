@@ -74,7 +74,7 @@ PLACES = [
             "orchestrator/files": 8,
             "orchestrator/hosting/folder/data_folders": 12,
             "orchestrator/hosting/processes/process": 1,
-            "orchestrator/hosting/supervision/supervisor": 8,
+            "orchestrator/hosting/supervision/supervisor": 9,
             "raftcache/common/system/process_state": 2,
             "raftcache/node/faulty_files": 1,
             "raftcache/storage/files": 5,
