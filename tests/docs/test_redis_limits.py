@@ -82,7 +82,17 @@ ROWS = {
         limits.READ_AHEAD_BYTES,
         limits.DEADLOCK_SECONDS,
     ],
-    "commands and replies of all connections": [limits.CONNECTIONS_BYTES_MAX],
+    "running commands from 16 KiB on": [
+        limits.SMALL_INPUT_BYTES,
+        limits.BACKLOG_BYTES_MAX,
+        limits.BACKLOG_COMMANDS_MIN,
+    ],
+    "commands and replies of all connections": [
+        limits.CONNECTIONS_BYTES_MAX,
+        limits.DEADLOCK_SECONDS,
+        limits.SILENT_COMMAND_SECONDS,
+    ],
+    "replies and subscriptions of all connections": [limits.REPLIES_BYTES_MAX],
     "unread replies to pops, scripts and transactions that write, of all connections": [
         limits.REMOVED_BYTES_MAX,
         limits.CONNECTIONS_BYTES_MAX,

@@ -111,7 +111,18 @@ DEADLOCK_SECONDS: Final = 1.0
 UNREAD_MESSAGES_BYTES_MAX: Final = 32 * MIB
 """With this much unread output, the next message closes a subscriber's connection."""
 CONNECTIONS_BYTES_MAX: Final = 256 * MIB
-"""The limit for the buffers of all connections. Above it, the largest connections are closed."""
+"""The limit for the buffers of all connections. Above it, stalled connections are closed."""
+REPLIES_BYTES_MAX: Final = 2 * CONNECTIONS_BYTES_MAX
+"""The limit for replies and subscriptions, whose size is not known before they exist. Above it, the
+connections with the most are closed even if their clients read."""
+SILENT_COMMAND_SECONDS: Final = 30.0
+"""A client is stalled if it sends nothing for this long within a command or a transaction."""
+SMALL_INPUT_BYTES: Final = 16 * KIB
+"""With less input than this, a connection is read whatever the backlog is."""
+BACKLOG_BYTES_MAX: Final = 8 * MIB
+"""While large commands of this total size are running, further large commands are not read."""
+BACKLOG_COMMANDS_MIN: Final = 8
+"""So many large commands can run at once, whatever their size."""
 REMOVED_BYTES_MAX: Final = 512 * MIB
 """The limit for unread replies that contain removed data, such as popped elements.
 

@@ -82,7 +82,7 @@ GATEWAY_RETRY_BUGS = (
         "an unsent write of a client that has left is dropped",
         in_gateway(
             "backend.command_queue:CommandQueue._drops",
-            "entry.context.waits_through_outage",
+            "context.waits_through_outage",
             "True",
         ),
     ),

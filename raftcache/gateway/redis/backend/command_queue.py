@@ -16,7 +16,7 @@ from typing import Final, Protocol
 import msgspec
 
 from raftcache.client.raw import Deliver, Operation, QueueLimits, RequestQueue, Result
-from raftcache.errors import RequestError, ResultsFull
+from raftcache.errors import RequestError, ResultsFull, Unreachable
 from raftcache.gateway.redis.commands.effects import databases_of, is_pop, is_truncated
 from raftcache.limits import BATCH_OPS_MAX
 
@@ -40,8 +40,12 @@ LEFT_MS: Final = 500
 """An operation that was queued for this long is dropped if its client has disconnected. It is
 not dropped sooner, because a client may half-close right after sending and still read the
 replies."""
+CLIENT_LEFT: Final = "it was not sent, because its client has left"
+RENEW_SHARE: Final = 0.9
+"""The deadlines of a backlog are renewed when only this share of the first deadline is left."""
 
 _COUNT: Final = attrgetter("count")
+_SIZE: Final = attrgetter("size")
 _OPERATIONS: Final = attrgetter("operations")
 _IS_DEFERRED: Final = attrgetter("is_deferred")
 _NEEDS_REVISIONS: Final = attrgetter("needs_revisions")
@@ -78,7 +82,7 @@ class Entry(msgspec.Struct):
     """If False, the result of a ``get`` may have only ``found`` and ``value``."""
     lane: Lane
     deadline_ms: float = 0
-    """When the deadline expires. It is set when the entry is queued."""
+    """When the deadline expires, unless it is renewed. It is set when the entry is queued."""
     is_deferred: bool = False
     """Whether this is a background write (``deferred_writes``), so no command will follow it."""
 
@@ -172,6 +176,8 @@ class CommandQueue(RequestQueue[Entry]):
         self._is_delaying = False
         self._has_backlog = False
         """Whether entries were left out of the last batch because of their work."""
+        self._was_full = False
+        """Whether entries were left out of a batch or its reply for lack of room."""
 
     def add_together(self, entries: list[Entry]) -> None:
         """Add entries, and do not send the first entry without the rest."""
@@ -206,6 +212,10 @@ class CommandQueue(RequestQueue[Entry]):
 
     def _take(self, batch: list[Entry]) -> None:
         super()._take(batch)
+        if self._waiting:
+            entries = (*batch, self._waiting[0])
+            is_large = sum(map(_SIZE, entries)) > BYTES_MAX
+            self._was_full = is_large or sum(map(_COUNT, entries)) > BATCH_OPS_MAX
         if self._writes and len(batch) > 1:
             count = batches.count_sharing(map(_OPERATIONS, batch))
             if count < len(batch):
@@ -214,11 +224,15 @@ class CommandQueue(RequestQueue[Entry]):
                 del batch[count:]
 
     def _drops(self, entry: Entry) -> bool:
-        if not entry.context.waits.for_quorum or entry.context.waits_through_outage:
+        context = entry.context
+        is_cache = not context.waits.for_quorum
+        is_awaited = not context.is_abandoned if is_cache else context.waits_through_outage
+        if is_awaited:
             return False
         if entry.deadline_ms + LEFT_MS > (monotonic() + self._sender.seconds) * 1_000:
             return False
-        self._loop.call_soon(entry.deliver, self._sender.quorum.report_not_sent())
+        error = Unreachable(CLIENT_LEFT) if is_cache else self._sender.quorum.report_not_sent()
+        self._loop.call_soon(entry.deliver, error)
         return True
 
     def _request_of(self, batch: list[Entry]) -> tuple[str, Operation]:
@@ -307,11 +321,12 @@ class CommandQueue(RequestQueue[Entry]):
             for entry in batch:
                 entry.deliver(failure)
             return
-        if self._has_backlog:
-            self._rotate_after(batch)
+        was_full = self._was_full
+        if was_full or self._has_backlog:
+            self._keep_backlog_moving(batch)
         count = len(batch) - sum(map(_IS_DEFERRED, batch))
         self._expects_more = count > 1
-        if count + len(self._waiting) >= BUSY_CONNECTIONS and count:
+        if count + len(self._waiting) >= BUSY_CONNECTIONS and count and not was_full:
             self._is_delaying = self._expects_more = True
             seconds = min(BATCHING_DELAY_SECONDS, monotonic() - sent)
             self._batching_delay.begin(count, seconds, self._end_batching_delay)
@@ -328,6 +343,22 @@ class CommandQueue(RequestQueue[Entry]):
             else:
                 entry.deliver(results[start:end])
         self._put_back(again)
+        if again:
+            self._keep_backlog_moving(batch)
+
+    def _keep_backlog_moving(self, batch: list[Entry]) -> None:
+        """Give the entries behind a full batch their time again, because the cluster answers.
+
+        Entries that have only waited for one slow reply keep their deadlines. Otherwise their
+        clients would time out, and retry them.
+        """
+        if self._has_backlog:
+            self._rotate_after(batch)
+        self._was_full = False
+        due_at = monotonic() + RENEW_SHARE * self._sender.seconds
+        if self._waiting and self._waiting[0].context.deadline.expires_at < due_at:
+            for entry in self._waiting:
+                entry.context.deadline.renew()
 
     def _rotate_after(self, batch: list[Entry]) -> None:
         """Let other databases go first after an expensive batch. Each database keeps its order."""
@@ -342,9 +373,6 @@ class CommandQueue(RequestQueue[Entry]):
             else:
                 served |= databases
                 last.append(entry)
-            if not entry.context.waits.for_quorum:  # The cluster answers, so this is no outage.
-                entry.context.deadline.renew()
-                entry.deadline_ms = entry.context.deadline.expires_at * 1_000
         self._waiting = deque(first + last)
 
     def _must_retry(self, entry: Entry, results: list[Result]) -> bool:

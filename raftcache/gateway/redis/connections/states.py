@@ -45,3 +45,5 @@ class Reading(enum.Enum):
     PAUSED = enum.auto()
     """The socket is not read, because enough commands wait, or because they are failing in an
     outage. If writing is blocked too, the client and the gateway may be in a deadlock."""
+    QUEUED = enum.auto()
+    """The socket is not read until the connection gets a turn for its large input."""

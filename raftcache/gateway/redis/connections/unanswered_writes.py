@@ -5,6 +5,9 @@ parsed yet counts as a write if it waits for an earlier command. Input behind a 
 withheld command does not: its client can't expect a reply soon, so it is not recording a job.
 Neither is a subscriber, or a client whose commands wait until it reads its earlier replies.
 
+Input that the gateway has left unread counts too. Its arrival is not known, so the connection
+counts from its last known arrival until the gateway has caught up with it.
+
 Reads delay the pops too, and a stop that drops them requeues the jobs. Huey reads whether its task
 is revoked, and redis-py may send ``PING`` before a record. A worker that gets no reply to such a
 command abandons its job. A read only waits while the acknowledgement would have to wait as well.
@@ -14,7 +17,9 @@ pop is released or a command fails. It knows the first and the last arrival of t
 and not the arrival of each command.
 """
 
+import math
 from collections.abc import Callable
+from time import monotonic
 from typing import Final
 
 from raftcache.gateway.redis.blocking.kept_pops import Arrivals
@@ -23,6 +28,13 @@ from raftcache.gateway.redis.commands.pops import POPS
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.execution.pipeline import Pipeline
 from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.limits import MIB
+
+UNREAD_INPUT_BYTES: Final = 16 * MIB
+"""More than the kernels of both hosts keep of a connection that is not read."""
+CATCH_UP_SECONDS: Final = 1.0
+"""If a resumed connection gets no input for this long, its half-received command waits for its
+client, and no longer for the gateway."""
 
 _WRITES: Final = frozenset(
     row.name
@@ -64,13 +76,27 @@ class UnansweredWrites:
         self._has_queued_input = has_queued_input
         self._is_stalled = is_stalled
         self._checkpoint = (0, 0.0)
-        """An earlier value of ``received_bytes``, and when the last of these bytes arrived."""
+        """An offset in the input, and a time after which all later input has arrived."""
+        self._resumed_at = -math.inf
+        """When the gateway has last resumed reading; infinite while it does not read."""
+        self._unread_until = 0
+        """The value of ``received_bytes`` at which all input of the last pause is read."""
         self._is_closed = False
 
     @property
     def is_idle(self) -> bool:
         """Whether the connection can have no unanswered write until more input arrives."""
-        return not (self._has_input() or self._has_begun_commands or self._is_stalled())
+        has_input = self._has_input() or self._has_unread_input
+        return not (has_input or self._has_begun_commands or self._is_stalled())
+
+    def on_paused(self) -> None:
+        """Note that the gateway leaves further input unread."""
+        self._resumed_at = math.inf
+
+    def on_resumed(self) -> None:
+        """Note that the gateway reads again."""
+        self._resumed_at = monotonic()
+        self._unread_until = self.received_bytes + UNREAD_INPUT_BYTES
 
     def unanswered(self) -> Arrivals | None:
         """Return when the unanswered writes and reads have arrived; None if there are none."""
@@ -84,9 +110,13 @@ class UnansweredWrites:
         that input is answered, the remaining input is known to be newer.
         """
         offset, arrival = self._checkpoint
+        is_behind = self._caller.sent_at < self._resumed_at + CATCH_UP_SECONDS
+        arrived_bytes = self.received_bytes + (UNREAD_INPUT_BYTES if is_behind else 0)
         if self.received_bytes - buffered_bytes >= offset:
             self.first_arrival = max(self.first_arrival, arrival)
-            self._checkpoint = (self.received_bytes, self._caller.sent_at)
+            self._checkpoint = (arrived_bytes, self._caller.sent_at)
+        elif arrived_bytes < offset:  # The gateway has caught up, and there was less unread input.
+            self._checkpoint = (arrived_bytes, arrival)
 
     def on_failed(self) -> None:
         """Note that the gateway has stopped waiting for the outcome of the running commands."""
@@ -105,7 +135,16 @@ class UnansweredWrites:
 
     @property
     def _arrivals(self) -> Arrivals:
-        return Arrivals(self.first_arrival, self._caller.sent_at)
+        last = monotonic() if self._has_unread_input else self._caller.sent_at
+        return Arrivals(self.first_arrival, last)
+
+    @property
+    def _has_unread_input(self) -> bool:
+        """Whether the connection is paused, or still receives the command of its last pause."""
+        since = max(self._resumed_at, self._caller.sent_at)
+        is_incomplete = self._has_input() and self.received_bytes < self._unread_until
+        is_awaited = is_incomplete and monotonic() < since + CATCH_UP_SECONDS
+        return self._resumed_at == math.inf or is_awaited
 
     @property
     def _has_begun_commands(self) -> bool:
@@ -114,7 +153,8 @@ class UnansweredWrites:
 
     @property
     def _has_queued_writes(self) -> bool:
-        return self._is_running_job_commands and not self._is_blocked and self._has_queued_input()
+        has_input = self._has_queued_input() or self._has_unread_input
+        return has_input and self._is_running_job_commands and not self._is_blocked
 
     @property
     def _is_blocked(self) -> bool:

@@ -74,6 +74,7 @@ def begin_exec(client: ClientState) -> Plan | Waiting:
     is_aborted, has_failed_watch = session.is_aborted, session.has_failed_watch
     execution = _Exec(client)
     client.meter.begin_exec(session.queued_names)
+    client.link.on_exec(session.queue_bytes)
     session.end_transaction()
     if is_aborted:
         raise ReplyError("EXECABORT Transaction discarded because of previous errors.")

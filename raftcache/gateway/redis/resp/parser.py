@@ -149,6 +149,11 @@ class Parser:
         return size
 
     @property
+    def announced_bytes(self) -> int:
+        """The length of the argument that is being received; 0 if there is none."""
+        return max(0, self._length)
+
+    @property
     def has_input(self) -> bool:
         """Whether a complete or incomplete command is buffered."""
         return bool(self.ready or self._data or self._chunks or self._missing or self._dropped)

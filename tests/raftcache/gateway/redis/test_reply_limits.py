@@ -6,8 +6,8 @@ import socket
 import pytest
 
 from raftcache.errors import OutcomeUnknown, Overloaded
-from raftcache.gateway.redis import server
 from raftcache.gateway.redis.chunking import atomic, element_reads
+from raftcache.gateway.redis.connections import total_memory
 from raftcache.gateway.redis.connections.connection import Connection
 from raftcache.gateway.redis.resp.replies import ReplyError
 from raftcache.store.collections.actions import ELEMENTS_MAX
@@ -84,8 +84,8 @@ def test_a_lack_of_memory_refuses_pops_and_keeps_unread_elements(
     gateway, wire, monkeypatch, commands
 ):
     wire.ask("RPUSH", "k", *[b"x" * MIB] * 7)
-    monkeypatch.setattr(server, "CONNECTIONS_BYTES_MAX", MIB // 2)
-    monkeypatch.setattr(server, "REMOVED_BYTES_MAX", MIB // 2)
+    monkeypatch.setattr(total_memory, "CONNECTIONS_BYTES_MAX", MIB // 2)
+    monkeypatch.setattr(total_memory, "REMOVED_BYTES_MAX", MIB // 2)
     with gateway.wire() as busy:
         busy.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 128 * 1024)
         busy.send(b"".join(command(*line.split()) for line in commands))

@@ -17,6 +17,7 @@ from raftcache.gateway.redis.connections import receipts
 from raftcache.operations import HELD_PREFIX
 from tests.support.fake_node import refusal
 from tests.support.lua import needs_lua
+from tests.support.redis_backlog import LARGE, count_waiting, fill_backlog, send_and_wait
 from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, mentions, read, run, send
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
@@ -214,6 +215,57 @@ def test_a_record_behind_an_older_write_counts(cluster, recorder, resets):
     give_up(cluster, recorder, resets=resets)
 
     assert await_outcome(cluster)
+
+
+@pytest.mark.parametrize("is_transaction", [False, True])
+@pytest.mark.parametrize("end", ["answer", "close", "stop"])
+def test_a_record_counts_while_it_waits_for_a_turn(
+    cluster, recorder, monkeypatch, end, is_transaction
+):
+    fill_backlog(cluster, monkeypatch)
+    worker, record = take_job(cluster), command("SET", "taken", LARGE)
+    transaction = command("MULTI") + record + command("EXEC")
+    send_and_wait(cluster, recorder, transaction if is_transaction else record)
+    give_up(cluster, worker)
+    assert count_kept_after_checks(cluster) == 1
+
+    if end == "close":
+        give_up(cluster, recorder)
+    elif end == "stop":
+        cluster.gateway.begin_stop()
+        wait_until(lambda: not count_waiting(cluster), "the gateway closes its connections")
+    cluster.recover()
+
+    is_requeued = await_outcome(cluster)
+    assert is_requeued == (end == "stop") or end == "close"
+    assert is_requeued or "taken" in cluster.names
+
+
+def test_a_record_counts_behind_input_that_was_left_unread_before_the_delivery(
+    cluster, recorder, monkeypatch
+):
+    fill_backlog(cluster, monkeypatch)
+    send_and_wait(cluster, recorder, command("SET", "result", LARGE))
+    worker = take_job(cluster)
+    send(recorder, "SET taken 1")
+    give_up(cluster, worker)
+    assert count_kept_after_checks(cluster) == 1
+
+    cluster.answer(mentions("taken"), refusal("over_quota", "no", has_job_reserve=True))
+    cluster.node.deliver_late()
+    cluster.await_answered(mentions("taken"))
+
+    assert count_kept_after_checks(cluster) == 1
+
+
+def test_unread_input_of_a_cache_database_holds_back_no_pop(cluster, monkeypatch):
+    fill_backlog(cluster, monkeypatch)
+    worker = take_job(cluster)
+    send_and_wait(cluster, cluster.connect(), command("SET", "other", LARGE))
+
+    worker.close()
+
+    assert not await_outcome(cluster)
 
 
 def test_a_client_that_always_sends_ahead_holds_back_no_pop(cluster, recorder):

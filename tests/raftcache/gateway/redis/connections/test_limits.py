@@ -1,15 +1,13 @@
 """The limits for connections, their input and their memory."""
 
-import contextlib
 import logging
 import random
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from raftcache.gateway.redis import server
 from raftcache.gateway.redis.commands.table import COMMANDS
-from raftcache.gateway.redis.connections import connection
+from raftcache.gateway.redis.connections import connection, total_memory
 from tests.raftcache.gateway.tokens import TOKENS, write_tokens
 from tests.support.certificates import make_certificate, trusting
 from tests.support.redis_gateway import RedisGateway, command
@@ -102,7 +100,7 @@ def test_a_longer_pipeline_gets_an_error_for_each_command_that_was_not_executed(
     connect, monkeypatch
 ):
     monkeypatch.setattr(connection, "WAITING_BYTES_MAX", 2 * MIB)
-    monkeypatch.setattr(server, "CONNECTIONS_BYTES_MAX", 40 * MIB)
+    monkeypatch.setattr(total_memory, "CONNECTIONS_BYTES_MAX", 40 * MIB)
     with connect() as wire, connect() as other:
         wire.ask("DEL", "echoes")
         replies = wire.ask_all([("ECHO", bytes(MIB)), ("INCR", "echoes")] * 100)
@@ -138,25 +136,6 @@ def test_a_client_without_a_token_cannot_make_many_commands_wait(endpoints, tmp_
         wire.send(command("HELLO", 3) * 100_000 + command("ECHO", bytes(4_000)) * 15_000)
 
         assert gateway._gateway._redis.metrics()["held_bytes"] < 3 * MIB
-
-
-def test_pipelines_that_exceed_the_memory_of_all_connections_fail_and_do_not_hang(
-    gateway, monkeypatch
-):
-    monkeypatch.setattr(server, "CONNECTIONS_BYTES_MAX", 24 * MIB)
-    with gateway.wire() as wire, pytest.raises(ConnectionError):
-        wire.send(command("ECHO", bytes(MIB)) * 64)
-
-
-def test_the_largest_connection_is_closed_when_all_hold_too_much(endpoints, monkeypatch):
-    monkeypatch.setattr(server, "CONNECTIONS_BYTES_MAX", 3 * MIB)
-    monkeypatch.setattr(server, "TRAFFIC_BYTES", 1)
-    with RedisGateway(endpoints) as gateway, gateway.wire() as small, gateway.wire() as large:
-        small.ask_all([("MULTI",), ("SET", "a", bytes(MIB))])
-        with contextlib.suppress(ConnectionError):
-            large.send(b"*9\r\n" + LARGE * 3)
-        assert large.is_closed()
-        assert small.ask("EXEC") == b"*1\r\n" + OK
 
 
 @pytest.mark.slow

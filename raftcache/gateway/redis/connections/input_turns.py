@@ -1,0 +1,146 @@
+"""Decides which connections may receive large input, so that a backlog waits outside the gateway.
+
+A connection needs a *turn* to read on when it has ``SMALL_INPUT_BYTES`` of commands that have not
+begun. Without a turn, its socket is not read, and TCP makes its client wait. Turns are given out in
+the order of arrival while few large commands are running. A turn lasts until its command or its
+transaction runs, so half-received commands never wait for each other, and a slow sender delays
+nobody.
+
+The backlog only has to keep the cluster busy. A longer backlog would take memory, and its clients
+would time out during the execution of their commands.
+"""
+
+import asyncio
+from collections import OrderedDict
+from time import monotonic
+from typing import Final, Protocol
+
+from raftcache.gateway.redis.limits import BACKLOG_BYTES_MAX, BACKLOG_COMMANDS_MIN
+
+CHECK_SECONDS: Final = 0.005
+"""How often the backlog is measured while connections wait."""
+STANDSTILL_SECONDS: Final = 0.5
+"""If no large command ends for this long, the running commands no longer count as a backlog.
+
+They wait for something else, such as a majority or free memory. In an outage, the commands behind
+them must not fail one after the other.
+"""
+
+
+class Reader(Protocol):
+    """A connection that may receive large input."""
+
+    has_turn: bool
+
+    @property
+    def running(self) -> object | None:
+        """What identifies the commands that wait for the cluster; None if there are none."""
+
+    @property
+    def running_bytes(self) -> int:
+        """The memory of the commands that have begun."""
+
+    @property
+    def next_bytes(self) -> int:
+        """How much it will read in its turn, as far as that is known."""
+
+    def control_reading(self) -> None:
+        """Pause or resume the reading of its socket."""
+
+
+class InputTurns:
+    """The connections that wait for a turn, and the backlog of the connections that had one."""
+
+    def __init__(self) -> None:
+        self.waiting: OrderedDict[Reader, None] = OrderedDict()
+        self.admitted: dict[Reader, object | None] = {}
+        """The connections that receive or run large input, with what they ran at the last check."""
+        self.is_suspended = False
+        """Whether all connections together have too much memory, so that no turns are given out."""
+        self._exempt: Reader | None = None
+        self._stuck: set[object] = set()
+        """The running commands that were part of a standstill."""
+        self._room_bytes = 0
+        self._checked_at = self._moved_at = 0.0
+        self._newest_turns = 0
+        """How many turns go to the newest connections, because older commands were abandoned."""
+        self._timer: asyncio.TimerHandle | None = None
+
+    def request(self, reader: Reader) -> None:
+        """Let a connection go on reading, or make it wait."""
+        if reader.has_turn and self.is_suspended and reader is not self._exempt:
+            reader.has_turn = False
+            self.waiting[reader] = None
+            self.waiting.move_to_end(reader, last=False)
+        elif not reader.has_turn:
+            self.waiting[reader] = None
+            if self._room_bytes <= 0 and monotonic() >= self._checked_at + CHECK_SECONDS:
+                self._measure()
+            self._serve()
+
+    def on_abandoned(self) -> None:
+        """Pass on the turn of a client that has stopped waiting.
+
+        The oldest commands are then close to their clients' timeouts, and may all be executed in
+        vain. So a further turn goes to the newest command. The number of such turns is limited, so
+        that a patient client is not overtaken for ever.
+        """
+        self._newest_turns = min(self._newest_turns + 1, BACKLOG_COMMANDS_MIN, len(self.waiting))
+        if self.waiting and not self.is_suspended:
+            self._grant(next(iter(self.waiting)))
+
+    def suspend(self, exempt: Reader | None) -> None:
+        """Let only this connection read large input."""
+        self.is_suspended, self._exempt = True, exempt
+        if exempt is not None and exempt in self.waiting:
+            self._grant(exempt)
+
+    def resume(self) -> None:
+        """Give out turns again."""
+        self.is_suspended, self._exempt = False, None
+        self._serve()
+
+    def _serve(self) -> None:
+        if self.is_suspended:
+            return
+        while self.waiting and self._room_bytes > 0:
+            order = reversed(self.waiting) if self._newest_turns else iter(self.waiting)
+            self._newest_turns = max(0, self._newest_turns - 1)
+            self._grant(reader := next(order))
+            self._room_bytes -= _weight(reader.next_bytes)
+        if self.waiting and self._timer is None:
+            self._timer = asyncio.get_running_loop().call_later(CHECK_SECONDS, self._on_timer)
+
+    def _grant(self, reader: Reader) -> None:
+        del self.waiting[reader]
+        self.admitted.setdefault(reader, None)
+        reader.has_turn = True
+        reader.control_reading()
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._measure()
+        self._serve()
+
+    def _measure(self) -> None:
+        """Compute the room that the running commands leave in the backlog."""
+        now = self._checked_at = monotonic()
+        before = {reader: running for reader, running in self.admitted.items() if running}
+        if not before or any(reader.running is not running for reader, running in before.items()):
+            self._moved_at = now
+        self.admitted = {
+            reader: reader.running for reader in self.admitted if reader.running or reader.has_turn
+        }
+        commands = set(filter(None, self.admitted.values()))
+        is_still = now >= self._moved_at + STANDSTILL_SECONDS
+        self._stuck = commands if is_still else commands & self._stuck
+        self._room_bytes = BACKLOG_BYTES_MAX - sum(
+            _weight(reader.running_bytes)
+            for reader, running in self.admitted.items()
+            if running and running not in self._stuck
+        )
+
+
+def _weight(size_bytes: int) -> int:
+    """Return how much of the backlog a command takes. A huge command leaves room for others."""
+    return min(size_bytes, BACKLOG_BYTES_MAX // BACKLOG_COMMANDS_MIN)

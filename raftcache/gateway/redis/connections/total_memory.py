@@ -1,0 +1,153 @@
+"""Keeps the commands and replies of all connections near ``CONNECTIONS_BYTES_MAX``.
+
+Above that limit, memory is *short*, and the gateway slows its clients down:
+
+- Only one connection reads large input: the one that has the most. Its command can therefore be
+  completed and free its memory, even if all other memory belongs to half-received commands.
+- The other connections read little at once, and begin no command while they have unsent replies.
+- Clients that hold memory without doing their part are closed.
+
+Closing any other client would only make it send its command again.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection
+from operator import attrgetter
+from time import monotonic
+from typing import Final
+
+from raftcache.gateway.redis.limits import (
+    CONNECTIONS_BYTES_MAX,
+    DEADLOCK_SECONDS,
+    MIB,
+    REMOVED_BYTES_MAX,
+    REPLIES_BYTES_MAX,
+    SILENT_COMMAND_SECONDS,
+    SMALL_INPUT_BYTES,
+)
+
+from .connection import Connection
+from .input_turns import InputTurns
+
+TRAFFIC_BYTES: Final = 4 * MIB
+"""The memory is added up whenever that much was received or sent."""
+CHECK_SECONDS: Final = 0.05
+"""How often it is added up while it is short."""
+RUNNING_SHARE: Final = 4
+"""While running commands have this fraction of the limit, their end will free enough memory."""
+
+
+class TotalMemory:
+    """The memory of the open ``connections``. ``drop`` closes one, and logs the reason."""
+
+    def __init__(
+        self, connections: Collection[Connection], drop: Callable[[Connection, str], None]
+    ) -> None:
+        self.turns = InputTurns()
+        self._connections = connections
+        self._drop = drop
+        self._closed: set[Connection] = set()
+        """The closed connections whose large commands still run."""
+        self._unread: dict[Connection, tuple[object, float]] = {}
+        """The progress of each connection with unsent replies, and when it was first seen."""
+        self._traffic_bytes = self._removed_bytes = 0
+        self._timer: asyncio.TimerHandle | None = None
+
+    def count(self, size: int) -> None:
+        """Note that this many bytes were received or sent."""
+        self._traffic_bytes += size
+        if self._traffic_bytes >= TRAFFIC_BYTES:
+            self._check()
+
+    def on_closed(self, connection: Connection) -> None:
+        """Go on counting the running commands of a connection that was closed."""
+        self._unread.pop(connection, None)
+        if connection.running and connection.running_bytes >= SMALL_INPUT_BYTES:
+            self._closed.add(connection)
+        else:
+            self.turns.admitted.pop(connection, None)
+
+    def can_protect_reply(self) -> bool:
+        """Return whether there is room for another reply with removed data."""
+        if self._removed_bytes > REMOVED_BYTES_MAX:  # Clients may have read their replies since.
+            self._count_removed()
+        return self._removed_bytes <= REMOVED_BYTES_MAX
+
+    def _count_removed(self) -> None:
+        self._removed_bytes = sum(connection.removed_bytes for connection in self._connections)
+
+    def _check(self) -> None:
+        self._traffic_bytes = 0
+        self._count_removed()
+        self._closed = {connection for connection in self._closed if connection.running}
+        sizes = {each: each.buffered_bytes - each.removed_bytes for each in self._connections}
+        excess = sum(sizes.values()) + _running_bytes(self._closed) - CONNECTIONS_BYTES_MAX
+        if excess > 0:
+            excess -= self._drop_stalled(sizes, excess)
+            self._limit_replies(sizes)
+        self._set_short(is_short=excess > 0)
+
+    def _set_short(self, *, is_short: bool) -> None:
+        has_changed = is_short != self.turns.is_suspended
+        if is_short:
+            self.turns.suspend(self._next_to_complete())
+            if self._timer is None:
+                self._timer = asyncio.get_running_loop().call_later(CHECK_SECONDS, self._on_timer)
+        elif has_changed:
+            self.turns.resume()
+        for connection in list(self._connections) if has_changed else ():
+            connection.set_buffer_limits()
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._check()
+
+    def _next_to_complete(self) -> Connection | None:
+        running = _running_bytes({*self._connections, *self._closed})
+        if running * RUNNING_SHARE >= CONNECTIONS_BYTES_MAX:
+            return None
+        receiving = [each for each in self._connections if not (each.running or each.is_ending)]
+        return max(receiving, key=attrgetter("input_bytes"), default=None)
+
+    def _drop_stalled(self, sizes: dict[Connection, int], excess: int) -> int:
+        """Close the largest stalled connections until the excess is gone; return their memory."""
+        freed = 0
+        reasons = {each: reason for each in sizes if sizes[each] and (reason := self._stall(each))}
+        for connection in sorted(reasons, key=sizes.__getitem__, reverse=True):
+            if freed < excess:
+                freed += sizes.pop(connection)
+                self._drop(connection, f"{reasons[connection]}, {_beyond(CONNECTIONS_BYTES_MAX)}")
+        return freed
+
+    def _stall(self, connection: Connection) -> str:
+        """Return what a client fails to do; empty if it does its part, or waits for the gateway."""
+        now = monotonic()
+        if connection.running or connection in self.turns.waiting or connection.removed_bytes:
+            self._unread.pop(connection, None)
+        elif connection.unsent_bytes:
+            progress, since = self._unread.get(connection, (None, now))
+            if progress != (progress := (connection.progress, connection.silent_since)):
+                self._unread[connection] = (progress, now)
+            elif now >= since + DEADLOCK_SECONDS:
+                return "it reads no replies"
+        elif connection.input_bytes and now >= connection.silent_since + SILENT_COMMAND_SECONDS:
+            return "it does not complete its command or transaction"
+        return ""
+
+    def _limit_replies(self, sizes: dict[Connection, int]) -> None:
+        other = {each: size - each.input_bytes - each.running_bytes for each, size in sizes.items()}
+        total = sum(other.values())
+        while total > REPLIES_BYTES_MAX:
+            largest = max(other, key=other.__getitem__)
+            total -= other.pop(largest)
+            self._drop(
+                largest, f"it has the most replies or subscriptions, {_beyond(REPLIES_BYTES_MAX)}"
+            )
+
+
+def _running_bytes(connections: Collection[Connection]) -> int:
+    return sum(connection.running_bytes for connection in connections if connection.running)
+
+
+def _beyond(limit: int) -> str:
+    return f"and commands and replies take more than {limit} bytes"

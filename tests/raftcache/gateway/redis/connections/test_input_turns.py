@@ -1,0 +1,205 @@
+"""Large commands wait outside the gateway while it has a backlog, and all are served in turn."""
+
+from concurrent.futures import ThreadPoolExecutor
+from socket import SHUT_WR
+
+import pytest
+
+from raftcache.gateway.redis.connections import input_turns
+from raftcache.gateway.redis.limits import BACKLOG_COMMANDS_MIN, SMALL_INPUT_BYTES
+from tests.support.lua import needs_lua
+from tests.support.redis_backlog import (
+    LARGE,
+    count_running,
+    count_waiting,
+    fill_backlog,
+    send_and_wait,
+)
+from tests.support.redis_cluster import (
+    COMMAND_SECONDS,
+    JOBS,
+    OK,
+    has_reply,
+    is_write,
+    mentions,
+    names_in,
+    read,
+)
+from tests.support.redis_gateway import command
+from tests.support.waiting import wait_until
+
+SET = ("SET", "k", LARGE)
+INPUTS = [
+    pytest.param([SET], id="command"),
+    pytest.param([("MSET", *["k", bytes(100)] * 999, "k", LARGE[:999])], id="many arguments"),
+    pytest.param([("MULTI",), SET, ("EXEC",)], id="transaction"),
+    pytest.param(
+        [("EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", 1, "k", LARGE)],
+        id="script",
+        marks=needs_lua,
+    ),
+]
+
+
+def encoded(commands):
+    return b"".join(command(*each) for each in commands)
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("commands", INPUTS)
+def test_large_input_waits_for_the_backlog(cluster, monkeypatch, commands, database):
+    first = fill_backlog(cluster, monkeypatch)
+    wire = send_and_wait(cluster, cluster.connect(database), encoded(commands))
+    cluster.advance(1)
+    assert (count_waiting(cluster), count_running(cluster)) == (1, len(first))
+
+    cluster.recover()
+
+    assert read(wire, len(commands))[-1].endswith(OK)
+    assert [each.read() for each in first] == [OK] * len(first)
+
+
+def test_a_transaction_of_small_commands_waits_once_it_is_large(cluster, monkeypatch):
+    fill_backlog(cluster, monkeypatch)
+    wire = cluster.connect()
+    wire.ask("MULTI")
+    for _ in range(SMALL_INPUT_BYTES // 1_000):
+        if not count_waiting(cluster):
+            assert wire.ask("SET", "k", bytes(1_000)) == b"+QUEUED\r\n"
+            cluster.settle()
+    assert count_waiting(cluster) == 1
+
+    cluster.recover()
+
+    assert wire.ask("EXEC").endswith(OK)
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+def test_small_commands_pass_a_backlog(cluster, monkeypatch, database):
+    fill_backlog(cluster, monkeypatch)
+    send_and_wait(cluster, cluster.connect(), command(*SET))
+    wire = cluster.connect(database)
+
+    assert wire.ask("PING") == b"+PONG\r\n"
+    assert wire.ask("SET", "small", bytes(SMALL_INPUT_BYTES - 1_000)) == OK
+    assert wire.ask("EXISTS", "small") == b":1\r\n"
+
+
+def order_of_turns(cluster, monkeypatch, *, abandoned):
+    """Let four clients wait, of which the first few give up; return the order of the writes."""
+    fill_backlog(cluster, monkeypatch)
+    grants, grant = [], input_turns.InputTurns._grant
+    wires = [
+        send_and_wait(cluster, cluster.connect(), command("SET", number, LARGE))
+        for number in range(4)
+    ]
+    ports = [wire.socket.getsockname()[1] for wire in wires]
+
+    def record(turns, reader):
+        grants.append(ports.index(reader.client.address[1]))
+        grant(turns, reader)
+
+    monkeypatch.setattr(input_turns.InputTurns, "_grant", record)
+    cluster.advance(1)
+    for wire in wires[:abandoned]:
+        wire.socket.shutdown(SHUT_WR)
+    cluster.recover()
+    return grants, [wire.read() for wire in wires]
+
+
+def test_turns_are_given_in_the_order_of_arrival(cluster, monkeypatch):
+    assert order_of_turns(cluster, monkeypatch, abandoned=0) == ([0, 1, 2, 3], [OK] * 4)
+
+
+def test_the_command_of_a_client_that_has_left_is_not_executed(cluster, monkeypatch):
+    _, replies = order_of_turns(cluster, monkeypatch, abandoned=1)
+
+    assert replies[0].startswith(b"-ERR the command was not executed, because its client closed")
+    assert sorted(cluster.names) == ["1", "2", "3", "page"]
+
+
+class Reader:
+    """A connection that only records its turn."""
+
+    has_turn, running, running_bytes, next_bytes = False, None, 0, 1
+
+    def __init__(self, name, grants):
+        self.control_reading = lambda: grants.append(name)
+
+
+def test_abandoned_commands_give_a_limited_number_of_turns_to_the_newest(cluster):
+    grants, turns, abandoned = [], input_turns.InputTurns(), 2 * BACKLOG_COMMANDS_MIN
+
+    async def serve():
+        turns.waiting |= dict.fromkeys(Reader(number, grants) for number in range(100))
+        for _ in range(abandoned):
+            turns.on_abandoned()
+        turns._on_timer()
+
+    cluster.gateway.run(serve())
+
+    newest = range(99, 99 - BACKLOG_COMMANDS_MIN, -1)
+    assert grants == [*range(abandoned), *newest, *range(abandoned, newest[-1])]
+
+
+def test_commands_that_stand_still_hold_up_no_others(cluster, monkeypatch):
+    stuck = fill_backlog(cluster, monkeypatch)
+    wire = send_and_wait(cluster, cluster.connect(JOBS), command(*SET))
+
+    monkeypatch.setattr(input_turns, "STANDSTILL_SECONDS", 0.01)
+
+    assert wire.read() == OK
+    assert not any(map(has_reply, stuck))
+
+
+def test_half_received_commands_hold_up_no_others(cluster, monkeypatch):
+    monkeypatch.setattr(input_turns, "BACKLOG_BYTES_MAX", BACKLOG_COMMANDS_MIN * 1_000)
+    slow = [cluster.connect() for _ in range(3 * BACKLOG_COMMANDS_MIN)]
+    for wire in slow:
+        wire.send(command(*SET)[:-10])
+
+    assert cluster.wire.ask(*SET) == OK
+
+    for wire in slow:
+        wire.send(command(*SET)[-10:])
+    assert [wire.read() for wire in slow] == [OK] * len(slow)
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+def test_no_deadline_passes_while_the_cluster_answers_a_backlog(cluster, database):
+    wires = [cluster.connect(database) for _ in range(6)]
+    pending = {f"page{number}" for number in range(len(wires))}
+    cluster.delay(lambda request: is_write(request) and not pending.isdisjoint(names_in(request)))
+    for number, wire in enumerate(wires):
+        wire.send(command("SET", f"page{number}", bytes(200_000)))
+        wait_until(lambda number=number: count_running(cluster) > number, "the write is queued")
+
+    for number, wire in enumerate(wires):
+        cluster.advance(COMMAND_SECONDS / 3)
+        pending.remove(f"page{number}")  # The gateway's next retry arrives.
+        assert wire.read() == OK
+
+
+def test_a_queued_write_of_a_client_that_has_left_is_dropped(cluster):
+    cluster.delay(mentions("first"))
+    cluster.wire.send(command("SET", "first", LARGE))
+    cluster.await_delayed()
+    with cluster.connect() as wire:
+        wire.send(command("SET", "second", LARGE))
+        wait_until(lambda: count_running(cluster) == 2, "the write is queued")
+    cluster.advance(1)
+
+    cluster.recover()
+
+    assert cluster.wire.read() == cluster.wire.ask("SET", "third", LARGE) == OK
+    assert sorted(cluster.names) == ["first", "third"]
+
+
+@pytest.mark.slow
+def test_many_callers_with_large_values_get_no_error(gateway):
+    def write(number):
+        with gateway.wire() as wire:
+            return wire.ask("SET", number % 8, bytes(1_000_000))
+
+    with ThreadPoolExecutor(300) as pool:
+        assert set(pool.map(write, range(300))) == {OK}

@@ -1,0 +1,49 @@
+"""A backlog of large commands at the gateway of a ``redis_cluster.Cluster``."""
+
+import math
+
+from raftcache.gateway.redis.connections import input_turns
+from raftcache.gateway.redis.limits import BACKLOG_COMMANDS_MIN
+
+from .redis_cluster import mentions
+from .redis_gateway import command
+from .waiting import wait_until
+
+LARGE = bytes(100_000)
+"""It takes two reads of the gateway, and fits into the buffers of the kernel."""
+
+
+def server_of(cluster):
+    return cluster.gateway._gateway._redis
+
+
+def count_waiting(cluster):
+    """Return how many connections wait for a turn."""
+    return len(server_of(cluster)._memory.turns.waiting)
+
+
+def count_running(cluster):
+    return sum(bool(each.running) for each in list(server_of(cluster)._connections))
+
+
+def fill_backlog(cluster, monkeypatch):
+    """Delay large writes of the key ``page`` until no turns are left; return their connections."""
+    monkeypatch.setattr(input_turns, "BACKLOG_BYTES_MAX", BACKLOG_COMMANDS_MIN * 1_000)
+    monkeypatch.setattr(input_turns, "STANDSTILL_SECONDS", math.inf)
+    cluster.delay(mentions("page"))
+    wires = [cluster.connect() for _ in range(BACKLOG_COMMANDS_MIN)]
+    for count, wire in enumerate(wires, 1):
+        wire.send(command("SET", "page", LARGE))
+        wait_until(lambda count=count: count_running(cluster) == count, "the write runs")
+    turns = server_of(cluster)._memory.turns
+    cluster.gateway._loop.call_soon_threadsafe(turns._measure)
+    cluster.settle()
+    return wires
+
+
+def send_and_wait(cluster, wire, data):
+    """Send large input, and see it wait for a turn."""
+    before = count_waiting(cluster)
+    wire.send(data)
+    wait_until(lambda: count_waiting(cluster) > before, "the connection waits for a turn")
+    return wire
