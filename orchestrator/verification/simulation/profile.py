@@ -157,6 +157,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """How many Redis clients use a cache database."""
     workers: tuple[str, ...] = ()
     """The model of each worker; see ``gateways.job_clients``. Each model has one producer."""
+    small_input_bytes: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """From which size on the gateways make input wait. Their other limits for input shrink with it.
+    0: the shipped limits, which no simulated client reaches."""
     aims: tuple[str, ...] = ()
     """The moments of gateways at which a fault is forced; see ``gateways.aims``."""
     aim_effects: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)] = ("kill_gateway",)

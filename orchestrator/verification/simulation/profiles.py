@@ -325,6 +325,7 @@ def _draw_busy_gateways(random: Random) -> Profile:
         cache_bytes=100_000 if value_bytes or "fill_memory" in kinds else CALM.cache_bytes,
         value_bytes=value_bytes,
         eviction="none",
+        small_input_bytes=random.choice((0, 0, 128 + value_bytes // 2)),
     )
 
 

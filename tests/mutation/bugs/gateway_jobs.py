@@ -24,6 +24,15 @@ GATEWAY_JOB_BUGS = (
         ),
     ),
     bug(
+        "acknowledges a pop while its record is left unread",
+        "unread input of a job database counts as an unanswered write",
+        in_gateway(
+            "connections.unanswered_writes:UnansweredWrites._has_unread_input",
+            "self._resumed_at == math.inf or is_awaited",
+            "False",
+        ),
+    ),
+    bug(
         "acknowledges no pop while replies are too slow for a probe",
         "slow replies repeat no job",
         in_gateway(

@@ -44,6 +44,9 @@ class Exchange:
     arrived_us: float = NEVER
     """When it reached the gateway's host."""
     read_us: float = NEVER
+    """When the gateway began to read it."""
+    last_read_us: float = NEVER
+    """When the gateway had read all of it."""
     answered_us: float = NEVER
     """When the gateway wrote the last reply."""
     output: bytes = b""
@@ -97,6 +100,8 @@ class ClientSocket(asyncio.Transport):
         self.is_stalled = False
         """Whether the gateway's output stays in its kernel."""
         self.unsent_bytes = 0
+        self.max_size = 0
+        """How much the gateway reads at once."""
         self.is_lost = False
         """Whether the gateway's kernel has noticed that the client's host is silent."""
         self.was_reset = False
@@ -176,10 +181,12 @@ class ClientSocket(asyncio.Transport):
         if self.was_reset:
             self._close(ConnectionResetError())
         elif self._input:
-            data, self._input = self._input, b""
-            self.exchanges[-1].read_us = self._scheduler.now_us
+            data, self._input = self._input[: self.max_size], self._input[self.max_size :]
+            exchange, now_us = self.exchanges[-1], self._scheduler.now_us
+            exchange.read_us = min(exchange.read_us, now_us)
+            exchange.last_read_us = NEVER if self._input else now_us
             self._protocol.data_received(data)
-            if self.closed_us < NEVER:
+            if self._input or self.closed_us < NEVER:
                 self._loop.notify(self._read)
         elif self.closed_us < NEVER and not self._has_read_eof:
             self._has_read_eof = True

@@ -113,6 +113,8 @@ class JobVerdict:
             yield "a job was lost"
         if copies == 1 and any(map(self._is_overdue, self._handouts[job.name])):
             yield "a pop stayed unacknowledged although the cluster answered"
+        if copies == 1 and any(map(self._is_premature, self._handouts[job.name][-1:])):
+            yield "a pop was acknowledged before a write of its window was answered"
 
     def _allow(self, what: str, cause: str) -> bool:
         """Count a case if it has a cause; return whether it has."""
@@ -133,7 +135,8 @@ class JobVerdict:
         if not pop.is_received:
             return "the connection broke after the reply had left" if pop.has_left_host else ""
         record = job.records[pop]
-        if record.read_us == NEVER and (record.socket.is_broken or record.socket.is_stalled):
+        is_broken = record.socket.is_broken or record.socket.is_stalled
+        if record.last_read_us == NEVER and is_broken:
             return "the connection of the record broke before the gateway read it"
         has_left = record.socket.closed_us < min(record.answered_us, pop.socket.process.closing_us)
         if record.purpose == "lookup" and has_left:
@@ -196,9 +199,25 @@ class JobVerdict:
         """Return the job writes for whose replies the acknowledgement of a pop may wait."""
         process = pop.socket.process
         end_us = process.awake_at(process.awake_at(_release_us(pop)) + GRACE_US) + GRACE_US
-        return [each for each in self._writes[process] if pop.answered_us <= each.read_us <= end_us]
+        begun = (each for each in self._writes[process] if each.read_us <= end_us)
+        return [each for each in begun if pop.answered_us <= each.last_read_us]
 
     # Acknowledgements
+
+    def _is_premature(self, pop: Exchange) -> bool:
+        """Return whether the acknowledgement of a job's last pop has overtaken a write.
+
+        The write may have waited for the cluster, or for the gateway to read the rest of it.
+        """
+        held = self._held_for(pop)
+        is_acknowledged = held is self._held[held.job][-1] and not held.has_ended_with_session
+        if not is_acknowledged or _next_pop_us(pop) <= held.end_us:
+            return False
+        return any(
+            pop.answered_us < write.read_us < _release_us(pop) and held.end_us < write.answered_us
+            for write in self._writes[pop.socket.process]
+            if write.outcome == "ok"
+        )
 
     def _is_overdue(self, pop: Exchange) -> bool:
         """Return whether a pop stayed unacknowledged for longer than the cluster can explain.

@@ -1,7 +1,8 @@
 """Replaces the clocks, randomness and sockets of the gateway and its client during a run.
 
 Only the product's own references are replaced. So ``time``, ``random`` and ``secrets`` stay as they
-are for all other code in the process.
+are for all other code in the process. A profile may also shrink the limits for input, so that
+ordinary jobs overload a gateway.
 """
 
 import asyncio
@@ -33,6 +34,14 @@ _MODULES: Final = (
     "raftcache.common.system.tcp_keepalive",
 )
 """The names of the modules whose references are replaced begin like this."""
+_INPUT_LIMITS: Final = {
+    "SMALL_INPUT_BYTES": 1,
+    "READ_BYTES": 2,
+    "TRAFFIC_BYTES": 2,
+    "BACKLOG_BYTES_MAX": 4,
+    "CONNECTIONS_BYTES_MAX": 16,
+}
+"""The limits that a profile can shrink, as multiples of its ``small_input_bytes``."""
 
 
 def replaced(cluster: SimulatedCluster, processes: Callable[[], list[GatewayProcess]]) -> ExitStack:
@@ -48,6 +57,9 @@ def replaced(cluster: SimulatedCluster, processes: Callable[[], list[GatewayProc
         for owner, name, value in _references()
         if id(value) in substitutes
     ]
+    if unit := cluster.profile.small_input_bytes:
+        limits = ((owner, name) for owner, name, _ in _references() if name in _INPUT_LIMITS)
+        changes += [(owner, name, unit * _INPUT_LIMITS[name]) for owner, name in limits]
     log = logging.getLogger("raftcache")
     changes += [
         (ZmqContext, "started", lambda _: None),

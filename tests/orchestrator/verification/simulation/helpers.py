@@ -37,6 +37,7 @@ def with_gateways(**changes):
         "aims": [],
         "aim_effects": ["kill_gateway"],
         "value_bytes": 0,
+        "small_input_bytes": 0,
         "cache_bytes": CALM.cache_bytes,
     }
     return RunOptions(profile="gateways", changes=usual | changes)
