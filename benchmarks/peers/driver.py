@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from functools import partial
 from importlib import import_module
@@ -43,6 +44,8 @@ ETCD_FILLED_KEYS: Final = 2_000
 TIMEOUT_SECONDS: Final = 30.0
 REPEAT_SECONDS: Final = 0.05
 ERROR_PAUSE_MS: Final = 10
+WRITTEN_KEYS: Final = 64
+"""The callers of redis-py share few keys, so that large values do not fill the cache."""
 BATCH_VALUE: Final = VALUE[:100]
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder().decode
@@ -292,6 +295,37 @@ def redis(target: str, work: Work) -> Sample:
     )
 
 
+def redis_patient(target: str, work: Work) -> Sample:
+    """Write with a thread and a connection of redis-py per caller, without a timeout."""
+    return _write_with_redis_py(target, work, socket_timeout=None)
+
+
+def redis_default(target: str, work: Work) -> Sample:
+    """Do the same with redis-py's default timeout and retries."""
+    return _write_with_redis_py(target, work)
+
+
+def _write_with_redis_py(target: str, work: Work, **options: object) -> Sample:
+    module = import_module("redis")
+    cache = module.Redis("127.0.0.1", int(target), max_connections=work.callers, **options)
+    value, meter, lock, errors = os.urandom(work.value_bytes), Meter(work), threading.Lock(), []
+
+    def call(number: int) -> None:
+        while not meter.over:
+            sent = time.perf_counter()
+            try:
+                cache.set(key(number % WRITTEN_KEYS), value)
+            except module.RedisError as error:
+                errors.append(str(error))
+            else:
+                with lock:
+                    meter.note(sent, time.perf_counter())
+
+    with ThreadPoolExecutor(work.callers) as pool:
+        list(pool.map(call, range(work.callers)))
+    return msgspec.structs.replace(meter.sample(), errors=len(errors))
+
+
 def _children_seconds() -> float:
     times = os.times()
     return times.children_user + times.children_system
@@ -430,6 +464,8 @@ DRIVERS: Final[dict[str, Callable[[str, Work], Sample]]] = {
         ours_fixed,
         etcd,
         redis,
+        redis_patient,
+        redis_default,
         ours_blocking,
         ours_no_wait,
         ours_near,

@@ -34,6 +34,8 @@ class Work(msgspec.Struct, frozen=True):
     warm_up: float = WARM_UP_SECONDS
     batch: int = 1
     """Operations in a request."""
+    value_bytes: int = len(VALUE)
+    """The size of a value, for the drivers that can vary it."""
 
 
 class Sample(msgspec.Struct, frozen=True):
@@ -58,6 +60,8 @@ class Sample(msgspec.Struct, frozen=True):
     """What all server processes have written for these operations."""
     peak_bytes: int = 0
     """The sum of the peak memory of all server processes, if it was measured."""
+    errors: int = 0
+    """The calls that have failed, for the drivers that go on after an error."""
 
 
 def works_of(mixes: str, callers: str, seconds: float, batch: int = 1) -> list[Work]:
