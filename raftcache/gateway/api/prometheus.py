@@ -26,7 +26,9 @@ from prometheus_client.registry import Collector
 from raftcache.alarms import Alarm
 from raftcache.common.formats.inspect_replies import GroupInfo
 from raftcache.metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_descriptions
-from raftcache.monitoring.health.observations import Observation, alarms_of, state_of
+from raftcache.monitoring.health.observations import alarms_of, observation_of, unheard_by
+from raftcache.monitoring.health.verdict import assess_replies
+from raftcache.monitoring.health.writes import storage_fault
 from raftcache.monitoring.inspection.queue_table import has_runnable_jobs, printable_name
 from raftcache.operations import WRITE_OPS
 from raftcache.status import CollectionLength, Status
@@ -46,7 +48,7 @@ Read: TypeAlias = Callable[[Status], T | None]
 def _with_all_alarms(nodes: Mapping[str, Status | None]) -> dict[str, Status]:
     """Return the statuses of the nodes that answer, with the alarms that compare several nodes."""
     up = {name: status for name, status in nodes.items() if status is not None}
-    alarms = alarms_of([Observation(name, state_of(status), status) for name, status in up.items()])
+    alarms = alarms_of([observation_of(name, status) for name, status in up.items()])
     return {name: msgspec.structs.replace(up[name], alarms=list(alarms[name])) for name in up}
 
 
@@ -60,6 +62,13 @@ def _backup_age(status: Status) -> float | None:
     return max(0, time.time() - status.backup_unix_ms / 1_000)
 
 
+def _start_progress(status: Status) -> int | None:
+    if status.caught_up or not status.requests_wait_for:
+        return None
+    snapshot = status.snapshot_progress
+    return snapshot.bytes if snapshot and snapshot.step == "loading" else status.applied
+
+
 _GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
     (
         "raftcache_has_leader",
@@ -70,6 +79,16 @@ _GAUGES: Final[Sequence[tuple[str, str, Read[float]]]] = (
         "raftcache_is_leader",
         "Whether the node is the leader.",
         lambda status: status.role == "leader",
+    ),
+    (
+        "raftcache_disk_blocked",
+        "Whether the node stores no writes, because its disk is full or stalled, or lacks files.",
+        lambda status: bool(storage_fault(observation_of(status.node, status))),
+    ),
+    (
+        "raftcache_leader_start_progress",
+        "Changes while a leader loads its data or removes expired keys; absent once it serves.",
+        _start_progress,
     ),
     ("raftcache_alarms", "The alarms of the node.", lambda status: len(status.alarms)),
     (
@@ -411,6 +430,39 @@ def _by_labels(items: Sequence[CollectionLength]) -> dict[tuple[str, str, str], 
     return found
 
 
+class _WritesCollector(Collector):
+    """Tells whether writes are stopped, and on which voters the leader depends.
+
+    A standalone node knows no disks but its own, so the alert rules combine the nodes. Unless it
+    leads, it can't tell an outage from a fault of its own, and reports nothing here.
+    """
+
+    def __init__(self, nodes: Mapping[str, Status | None], *, is_gateway: bool) -> None:
+        self._nodes = nodes
+        self._is_gateway = is_gateway
+        self._leaders = {name: one for name, one in nodes.items() if one and one.role == "leader"}
+
+    def collect(self) -> Iterable[Metric]:
+        """Return the assessment and the voters."""
+        stopped = GaugeMetricFamily(
+            "raftcache_writes_stopped", "Whether writes of new data wait or are refused."
+        )
+        if self._is_gateway or self._leaders:
+            health = assess_replies(self._nodes)
+            stopped.add_metric([], bool(health.writes) or health.leader is None)
+        heard = GaugeMetricFamily(
+            "raftcache_voter_heard",
+            "Whether the leader hears a voter. Writes need a majority of each configuration.",
+            labels=["node", "configuration", "voter"],
+        )
+        for node, status in self._leaders.items():
+            unheard = unheard_by(status)
+            for name, voters in (("incoming", status.voters), ("outgoing", status.voters_outgoing)):
+                for voter in voters:
+                    heard.add_metric([node, name, voter], voter not in unheard)
+        return stopped, heard
+
+
 class _GroupCollector(Collector):
     """Converts consumer groups. If they are too many, it keeps the longest unserved groups."""
 
@@ -472,6 +524,7 @@ def exposition(
     """Return the metrics of these nodes and of this process in the text format of Prometheus."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(_Collector(nodes, redis or {}, longest))
+    registry.register(_WritesCollector(nodes, is_gateway=is_gateway))
     registry.register(_GroupCollector(groups))
     if redis:
         registry.register(_CommandCollector(commands))

@@ -18,13 +18,7 @@ from raftcache.gateway.http import responses
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.responses import HttpError, error_of
 from raftcache.gateway.settings import NodeAddress
-from raftcache.monitoring.health.observations import (
-    UNREACHABLE,
-    Observation,
-    latest_leader,
-    state_of,
-)
-from raftcache.monitoring.health.verdict import assess
+from raftcache.monitoring.health.verdict import assess_replies
 from raftcache.monitoring.inspection.topics import backlog, groups
 from raftcache.status import Status
 
@@ -41,9 +35,7 @@ async def cluster(context: Context, _: RouteCall) -> dict[str, Any]:
     ordered = sorted(context.nodes, key=lambda node: natural_key(node.id))
     answers = await asyncio.gather(*(_node(context, node) for node in ordered))
     nodes = [fields for fields, _ in answers]
-    observed = [observation for _, observation in answers]
-    # Only the replies are known here, and not the states of the processes.
-    judged = assess(observed, latest_leader(observed, is_local=False), is_local=False)
+    judged = assess_replies({fields["id"]: status for fields, status in answers})
     leaders = [node for node in nodes if node.get("role") == "leader"]
     leader = max(leaders, key=lambda node: node["term"], default=None)
     return {
@@ -81,13 +73,13 @@ async def metrics(context: Context, _: RouteCall) -> Response:
     return responses.content(body, prometheus.CONTENT_TYPE)
 
 
-async def _node(context: Context, node: NodeAddress) -> tuple[Mapping[str, Any], Observation]:
+async def _node(context: Context, node: NodeAddress) -> tuple[Mapping[str, Any], Status | None]:
     about: dict[str, Any] = {"id": node.id, "client": node.client}
     try:
         reply = await context.client.status(node.client, timeout=context.settings.ready_seconds)
     except RequestError as error:
         about |= {"answers": False, "message": error.message}
-        return about, Observation(node.id, UNREACHABLE)
+        return about, None
     status = Status.of(reply)
     context.cluster = context.cluster or status.cluster
     about |= {
@@ -103,7 +95,7 @@ async def _node(context: Context, node: NodeAddress) -> tuple[Mapping[str, Any],
     }
     if status.snapshot_progress:
         about["snapshot_progress"] = msgspec.to_builtins(status.snapshot_progress)
-    return about, Observation(node.id, state_of(status), status)
+    return about, status
 
 
 async def health(_context: Context, _: RouteCall) -> Response:

@@ -20,7 +20,7 @@ from raftcache.monitoring.health.observations import (
     UNREACHABLE,
     Observation,
     latest_leader,
-    state_of,
+    observation_of,
 )
 from raftcache.monitoring.health.tracker import PROCESS_STATES
 from raftcache.monitoring.health.verdict import assess
@@ -99,7 +99,7 @@ class LastHour:
         """Add a sample from each node's ``status`` reply, which is None for a silent node."""
         statuses = statuses_of(replies)
         absent = self._states_of_absent(at_ms, list(replies), statuses)
-        nodes = [Observation(name, state_of(status), status) for name, status in statuses.items()]
+        nodes = [observation_of(name, status) for name, status in statuses.items()]
         nodes += [Observation(name, state) for name, state in absent.items()]
         leader = latest_leader(nodes, is_local=self._is_local)
         health = assess(nodes, leader, is_local=self._is_local)

@@ -11,7 +11,7 @@ from raftcache.status import Status
 from .history import History
 from .load import LoadMeter
 from .model import Health
-from .observations import SILENT, UNREACHABLE, Observation, latest_leader, state_of
+from .observations import SILENT, UNREACHABLE, Observation, latest_leader, observation_of
 from .verdict import assess
 
 Event: TypeAlias = Mapping[str, Any]
@@ -190,7 +190,7 @@ class _Cluster:
         nodes = [
             Observation(name, node.process or unknown, is_volatile=self._is_volatile)
             if node.process or not node.fields or now_ms > node.silent_ms
-            else _answering(name, node.status)
+            else observation_of(name, node.status)
             for name, node in self.nodes.items()
         ]
         for node in nodes:
@@ -198,10 +198,6 @@ class _Cluster:
                 self.nodes[node.id].fields.pop("hears", None)
         leader = latest_leader(nodes, is_local=self._is_local)
         return assess(nodes, leader, is_local=self._is_local)
-
-
-def _answering(name: str, status: Status) -> Observation:
-    return Observation(name, state_of(status), status)
 
 
 def timeline(events: Sequence[Event], nodes: Sequence[str]) -> list[tuple[float, Health]]:

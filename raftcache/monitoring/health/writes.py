@@ -61,6 +61,19 @@ def stores_votes(node: Observation) -> bool:
     return disk_of(node).write_ms < STALLED_MS and not node.awaits_files
 
 
+def storage_fault(node: Observation) -> str:
+    """Return why the disk of a node that answers stores no writes; empty if it stores them."""
+    disk = disk_of(node)
+    causes = {
+        "files": node.awaits_files,
+        "full": disk.is_full and disk.is_short,
+        "no room": disk.is_full,
+        "stalled": disk.write_ms >= STALLED_MS,
+        "snapshot": disk.is_snapshot_stalled,
+    }
+    return next((cause for cause, holds in causes.items() if holds), "")
+
+
 class WriteQuorum:
     """The voters that could store a write of this leader, or else of the next leader."""
 
@@ -112,17 +125,10 @@ class WriteQuorum:
         if node.status is None:
             is_unseen = health.condition == "unknown"
             return self._cause_of_unseen(node.id) if is_unseen else health.condition
-        disk = disk_of(node)
-        causes = {
-            "no data": node.id not in self._diagnosis.can_vote,
-            "files": node.awaits_files,
-            "full": disk.is_full and disk.is_short,
-            "no room": disk.is_full,
-            "stalled": disk.write_ms >= STALLED_MS,
-            "snapshot": disk.is_snapshot_stalled,
-            "cut off": health.condition == "cut off" or self._is_apart(node.id),
-        }
-        return next((cause for cause, holds in causes.items() if holds), "")
+        if node.id not in self._diagnosis.can_vote:
+            return "no data"
+        is_cut_off = health.condition == "cut off" or self._is_apart(node.id)
+        return storage_fault(node) or ("cut off" if is_cut_off else "")
 
     def _is_apart(self, name: str) -> bool:
         """Return whether the leader doesn't hear a node, or no start would give it a majority."""

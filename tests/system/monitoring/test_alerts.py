@@ -68,6 +68,7 @@ CHANGES = {
     "backup too old": ({"backup_age_seconds": "90001x30"}, ["BackupTooOld"]),
     "alarm": ({"alarms": "1x30"}, ["NodeAlarm"]),
     "two alarms": ({"alarms": "2x30", "over_quota": "1x30"}, ["NodeAlarm", "RefusesWrites"]),
+    "writes stopped": ({"writes_stopped": "1x30"}, ["WritesStopped"]),
     "no leader": ({"has_leader": "0x30"}, ["NoLeader"]),
     "elections": ({"elections_total": "0+1x30"}, ["FrequentElections"]),
     "lag": ({"follower_lag_entries,follower=n3": "20000x30"}, ["FollowerBehind"]),
@@ -158,9 +159,10 @@ def test_exactly_the_expected_alerts_fire(tmp_path):
     run_promtool(tests, tmp_path)
 
 
-def run_promtool(tests, tmp_path):
+def run_promtool(tests, tmp_path, **settings):
     path = tmp_path / "tests.yml"
-    path.write_text(json.dumps({"rule_files": [str(DOCS / "alerts.yml")], "tests": tests}))
+    rules = [str(DOCS / "alerts.yml")]
+    path.write_text(json.dumps({"rule_files": rules, "tests": tests, **settings}))
 
     subprocess.run([program("promtool", "system"), "test", "rules", path], check=True)
 
