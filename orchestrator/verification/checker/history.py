@@ -25,6 +25,9 @@ EARLY_MS = 2
 OBSERVING_ERRORS = frozenset({"conflict", "wrong_type", "out_of_range"})
 """Refusals that depend on the key's state, and so reveal it as a read does."""
 
+ANSWERS = frozenset({"conflict", "fenced", "aborted", "wrong_type"})
+"""Errors that are the answer to a condition, and no failure of the request."""
+
 UNCHANGING = frozenset(
     {
         "get",

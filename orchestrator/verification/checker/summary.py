@@ -9,7 +9,7 @@ from collections.abc import Container, Sequence
 
 import msgspec
 
-from .history import DERIVING, ON_COLLECTIONS, UNCHANGING, History, Operation, Text, number
+from .history import ANSWERS, DERIVING, ON_COLLECTIONS, UNCHANGING, History, Operation, Text, number
 from .projection import by_key
 from .simplify import simplify
 
@@ -24,7 +24,7 @@ class Writes(msgspec.Struct, frozen=True):
     """Acknowledged, but the last read of the key proves that they are gone."""
     unknown: int = 0
     refused: int = 0
-    """Certainly without effect: a failed condition, or no leader in time."""
+    """Certainly without effect, as with a full disk or no leader. Failed conditions do not count."""
     twice: int = 0
     """Changes of keys beyond all writes that can have taken effect."""
     unread: int = 0
@@ -43,7 +43,10 @@ class Summary(msgspec.Struct, frozen=True):
 def summarize(history: History, ignored: Container[Text] = ()) -> Summary:
     """Count the writes of a history. No write of an ``ignored`` key counts as lost."""
     outcomes = [
-        operation.outcome for operation in history.operations if operation.op not in UNCHANGING
+        operation.outcome
+        for operation in history.operations
+        if operation.op not in UNCHANGING
+        and (operation.outcome != "failed" or operation.error not in ANSWERS)
     ]
     keys = by_key(simplify(history.operations))
     counts = {key: _count(of_key) for key, of_key in keys.items() if key not in ignored}

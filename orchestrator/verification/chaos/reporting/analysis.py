@@ -15,7 +15,7 @@ from raftcache.common.text.names import join_names
 from ....display import counted
 from ....progress import polling
 from ...checker.check import Judgement as Verified
-from ...checker.history import Operation
+from ...checker.history import ANSWERS, Operation
 from ...checker.linearizability import Verdict
 from ...checker.summary import Summary
 from ...report.report import Expectation
@@ -25,8 +25,6 @@ from ..jobs.queue_load import QueueVerdict
 from ..load.near_load import NearVerdict
 from ..scenario import ACTIONS, ADMIN_ACTIONS, FAULTS, Limits, ScheduledStep
 
-_ANSWERS = frozenset({"conflict", "fenced", "aborted", "wrong_type"})
-"""Errors that are the answer to a condition, and no failure of the request."""
 STATES_SECONDS_MAX = 5.0
 _POLL_SECONDS = 0.05
 
@@ -295,7 +293,7 @@ def count_failed(operations: Iterable[Operation]) -> int:
     """Count the requests that were refused or got no answer. Closing a session awaits none."""
     return sum(
         operation.outcome != "ok"
-        and operation.error not in _ANSWERS
+        and operation.error not in ANSWERS
         and operation.op != "session_close"
         for operation in operations
     )

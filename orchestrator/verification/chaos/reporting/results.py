@@ -241,9 +241,7 @@ def _load_rows(results: Results, windows_max: int | None) -> list[str]:
     rows += summary_row("lost", f"{writes.lost:,}", "")
     rows += summary_row("unknown", f"{writes.unknown:,}", unknown)
     if writes.refused:
-        rows += summary_row(
-            "refused", f"{writes.refused:,}", "without effect; includes failed conditions"
-        )
+        rows += summary_row("refused", f"{writes.refused:,}", "without effect")
     if writes.twice:
         rows += summary_row("twice", f"{writes.twice:,}", "applied more than once")
     rows += outage_rows(results.windows, windows_max)

@@ -4,7 +4,7 @@
 const TERMS = [
   [/acknowledged/i, "Acknowledged", "the client was told that its write succeeded."],
   [/lineariz/i, "Linearizable", "the answers are those of a single copy of the data on which each operation takes effect at one moment between its request and its answer. So no read returns an outdated value."],
-  [/refused writes/, "Refused", "the client was told that its write had no effect, for example because a disk was full or its condition did not hold."],
+  [/refused writes/, "Refused", "the client was told that its write had no effect, for example because a disk was full. Writes whose condition did not hold are not counted."],
   [/unknown outcome|outcome unknown/i, "Unknown outcome", "the client got no definite answer. Such a write took effect once or never; both are correct."],
   [/\bterm \d/, "Term", "a numbered period with at most one leader. Each election begins a new one."],
   [/\brevision/, "Revision", "the number of a change of the data. It only rises."],

@@ -24,6 +24,8 @@ def test_writes_are_counted_by_their_outcome() -> None:
             op("a", "set v", 0, 1),
             op("b", "get v", 2, 3),
             op("b", "set w", 4, 5, error="no_leader"),
+            op("d", "set w", 4, 5, error="conflict"),
+            op("e", "set w", 4, 5, error="fenced"),
             op("b", "set w", 6, 7, unknown=True, error="timeout"),
             op("c", "get v", 6, 9, key="other", unknown=True, error="timeout"),
         )
