@@ -176,7 +176,7 @@ def test_the_first_screen_of_a_play_says_what_becomes_of_writes(
     assert viewer.tab.evaluate(COLLISIONS) == []
 
 
-def test_a_stalled_majority_is_not_called_a_backlog(viewer: LivePage, tmp_path: Path) -> None:
+def test_a_stop_of_writes_is_shown_as_an_outage(viewer: LivePage, tmp_path: Path) -> None:
     """With long election timeouts, a disk stalls before its node raises an alarm."""
     path = write_recording(tmp_path / "stalled.jsonl", names_of(3))
     events = [json.loads(line) for line in path.read_text().splitlines()]
@@ -189,7 +189,8 @@ def test_a_stalled_majority_is_not_called_a_backlog(viewer: LivePage, tmp_path: 
 
     seek(viewer, "healthy")
 
-    assert viewer.text("#verdict-word") == "Degraded"
+    assert viewer.text("#verdict-word") == "Outage"
+    assert viewer.tab.get_attribute("#verdict", "class") == "bad"
 
 
 def test_a_short_phone_shows_the_logs_if_the_caption_mentions_them(

@@ -304,6 +304,18 @@ def health(t_ms: int, leader: str = "n1", term: int = 1, **fields: int) -> dict:
     return {"t_ms": t_ms, "kind": "health", **judged, **fields}
 
 
+def test_a_stop_of_writes_is_a_period_of_its_own(tab):
+    effects = enumerate(["", "wait", "refused", ""])
+    events = [health(1_000 * n, verdict="degraded", writes=writes) for n, writes in effects]
+    script = """async (events) => {
+        const recording = new (await import("./static/recording.js")).Recording();
+        recording.addAll(events);
+        return recording.periods().map(({ verdict, from }) => [verdict, from]);
+    }"""
+
+    assert tab.evaluate(script, events) == [["degraded", 0], ["outage", 1_000], ["degraded", 3_000]]
+
+
 @pytest.mark.parametrize("order", [1, -1])
 def test_samples_fill_the_times_without_live_events(tab, order):
     members = {"t_ms": 20_000, "kind": "members", "nodes": []}

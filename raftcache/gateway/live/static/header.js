@@ -1,7 +1,7 @@
 /* The top of the page: the verdict of the gateway, and the state of the connection to it. */
 
 import { byId, set, write } from "./dom.js";
-import { icon, signOfVerdict } from "./signs.js";
+import { icon, shownVerdict, signOfVerdict } from "./signs.js";
 import { counted } from "./widgets.js";
 
 const CONNECTION = {
@@ -63,10 +63,11 @@ function sentenceOf(page, { summary, tolerance }) {
 }
 
 /* The problems of users come first. With a problem, the banner is not green, even if all nodes are well. */
-function drawVerdict({ verdict, leader, may_fail, problems = [], evictions = "", queues }, sentence) {
+function drawVerdict({ verdict, writes, leader, may_fail, problems = [], evictions = "", queues }, sentence) {
   const allProblems = [...problems, ...(queues?.problems ?? [])];
-  const needsAttention = verdict === "ok" && allProblems.length > 0;
-  const sign = signOfVerdict(needsAttention ? "degraded" : verdict);
+  const shown = shownVerdict({ verdict, writes });
+  const needsAttention = shown === "ok" && allProblems.length > 0;
+  const sign = signOfVerdict(needsAttention ? "degraded" : shown);
   const headlines = [...allProblems, evictions].filter(Boolean);
   const banner = byId("verdict");
   if (banner.dataset.icon !== sign.icon) byId("verdict-icon").replaceChildren(icon(sign.icon));
@@ -74,7 +75,7 @@ function drawVerdict({ verdict, leader, may_fail, problems = [], evictions = "",
     class: sign.tone, title: [...headlines, sentence].join("\n"),
     "data-icon": sign.icon, "data-verdict": verdict, "data-leader": leader?.id ?? "", "data-may-fail": may_fail ?? "",
   });
-  const word = verdict === "ok" ? "OK" : verdict[0].toUpperCase() + verdict.slice(1);
+  const word = shown === "ok" ? "OK" : shown[0].toUpperCase() + shown.slice(1);
   write(byId("verdict-word"), needsAttention ? (problems.length ? "Degraded" : "Backlog") : word);
   write(byId("problems"), headlines.length ? `${headlines.join("; ")}.` : "");
   write(byId("summary"), sentence);

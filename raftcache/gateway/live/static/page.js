@@ -58,7 +58,7 @@ function drawFrame() {
     Object.assign(drawn, { texts: now, health: view.t_ms });
     drawTexts(view);
   }
-  const state = `${view.verdict} ${view.leader?.id}`;
+  const state = `${view.verdict} ${view.writes} ${view.leader?.id}`;
   if (now - drawn.charts >= CHARTS_MS || state !== drawn.state) {
     Object.assign(drawn, { charts: now, state });
     drawCharts(view);

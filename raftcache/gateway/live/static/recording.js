@@ -7,6 +7,7 @@ import { timeOfDay } from "./format.js";
 import { agreeingStates } from "./log_agreement.js";
 import { Messages } from "./messages.js";
 import { countUntil, insert, lastUntil } from "./search.js";
+import { shownVerdict } from "./signs.js";
 
 export const KEPT_MS = 60 * 60 * 1000;
 const DETAILS_KEPT_MS = 10 * 60 * 1000;
@@ -194,11 +195,12 @@ export class Recording {
     return [...new Set([candidate, ...voters])];
   }
 
-  /* Returns the times in which verdict, leader and term stayed the same, without times of which nothing is known. */
+  /* Returns the times in which the shown verdict, leader and term stayed the same, without times of which nothing is known. */
   periods() {
     const found = [];
     for (const [n, health] of this.healths.entries()) {
-      const { t_ms, verdict, leader, term } = health;
+      const { t_ms, leader, term } = health;
+      const verdict = shownVerdict(health);
       const last = found.at(-1);
       const follows = last && areAdjacent(this.healths[n - 1], health, this.valid_ms);
       if (follows) last.to = t_ms;

@@ -24,6 +24,7 @@ const UNKNOWN = { tone: "idle", icon: "question" };
 const VERDICTS = {
   ok: { tone: "good", icon: "check" },
   degraded: { tone: "warn", icon: "alert" },
+  outage: { tone: "bad", icon: "cross" },
   "no leader": { tone: "bad", icon: "dots" },
   "no quorum": { tone: "bad", icon: "cross" },
   down: { tone: "bad", icon: "cross" },
@@ -46,6 +47,11 @@ const DISKS = {
 export const signOfVerdict = (verdict) => VERDICTS[verdict] ?? UNKNOWN;
 export const signOfNode = (node) => signOfDisk(node) ?? CONDITIONS[node.condition] ?? UNKNOWN;
 export const roleName = (role) => (role === "pre_candidate" ? "pre-vote" : role ?? "");
+
+/* Returns the verdict as the page shows it: a stop of writes is an outage, even if there is a leader. */
+export function shownVerdict({ verdict, writes }) {
+  return writes && signOfVerdict(verdict).tone !== "bad" ? "outage" : verdict;
+}
 
 /* Returns the sign and the note of a node with a bad disk, or null. It is worse to be down or cut off.
    An injected fault shows before the node has noticed it. Older recordings lack `disk`. */
