@@ -14,7 +14,7 @@ Writes: TypeAlias = Literal["", "wait", "refused"]
 TAKING_OVER: Final = "taking over"
 """The label of a leader that has not committed an entry of its term yet."""
 APPLYING: Final = "applying log"
-"""The label of any other leader that is not ready yet."""
+"""The label of any other leader that is not ready yet, and of a follower that replays its log."""
 UNHEARD: Final = "not heard"
 """The label of a follower that keeps up, but whose responses do not reach the leader."""
 
@@ -32,7 +32,7 @@ class NodeHealth(msgspec.Struct, frozen=True, kw_only=True):
     term: int | None
     voter: bool
     lag: int | None
-    """How many committed entries the node lacks."""
+    """How many committed entries the node has not applied."""
     alarms: tuple[str, ...]
     client_faults: str
     """The injected faults between the node and its clients, in words; empty if there are none."""

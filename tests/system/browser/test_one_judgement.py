@@ -102,7 +102,7 @@ def of_text(text, verdict):
     rows = {name: word.replace("no leader", "behind") for name, word in rows.items()}
     conditions = {name: re.sub("killed|stopped", "down", word) for name, word in rows.items()}
     found = re.search(rf"^{verdict}(?:(n\d) leads in term)?", text, re.MULTILINE)
-    none = "one more failure would stop|requests are not served: too few"
+    none = "one more failure would stop|requests are not served: "
     spare = re.search(rf"^(?:(\d) nodes? may fail|{none})", text, re.MULTILINE)
     return Shown(found[1], spare and int(spare[1] or 0), conditions, found[2])
 

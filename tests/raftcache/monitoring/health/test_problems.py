@@ -63,9 +63,7 @@ def test_workers_wait_if_the_leader_of_job_databases_lacks_disk_space(alarm, ful
 def test_workers_are_not_blamed_without_a_quorum():
     health = judged(3, n2="killed", n3="killed")
 
-    assert health.headlines(["no worker"]) == [
-        "requests are not served: too few nodes can store writes (n2 and n3 are down)"
-    ]
+    assert health.headlines(["no worker"]) == ["requests are not served: n2 and n3 are down"]
 
 
 def test_evictions_are_shown_last_and_do_not_change_the_verdict():

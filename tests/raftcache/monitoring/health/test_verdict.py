@@ -5,9 +5,11 @@ import random
 
 import pytest
 
+from raftcache.alarms import snapshot_lost
 from raftcache.common.text.names import in_order
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.monitoring.health.observations import UNHEARD_MS
+from raftcache.monitoring.health.writes import STALLED_MS
 
 from .clusters import conditions, judged, names
 
@@ -69,9 +71,7 @@ def test_three_small_groups_have_no_quorum():
     health = judged(5, "n1", cuts_between([["n1", "n2"], ["n3", "n4"], ["n5"]]))
 
     assert health.verdict == "no quorum"
-    assert health.summary == (
-        "too many links are cut, 3 of 5 nodes must be in touch; writes will wait"
-    )
+    assert health.summary == ("too many links are cut, 3 of 5 nodes must be in touch")
     assert [one.has_quorum for one in health.groups] == [False] * 3
 
 
@@ -197,6 +197,22 @@ def test_a_node_that_cannot_store_writes_is_no_reserve(change, condition, label)
     assert (health.node("n3").condition, health.node("n3").label) == (condition, label)
 
 
+@pytest.mark.parametrize(
+    ("follower", "label", "word"),
+    [
+        ({"last_index": 50}, "applying log", "applying log"),
+        ({"last_index": 48}, "applying log", "applying log"),
+        ({"last_index": 25}, "25 entries behind", "behind"),
+        ({"last_index": 50, "disk": {"write_ms": STALLED_MS}}, "30 entries behind", "disk stalled"),
+        ({"last_index": 50, "alarms": [snapshot_lost(21)]}, "30 entries behind", "behind"),
+    ],
+)
+def test_a_follower_is_not_behind_by_the_entries_that_it_replays(follower, label, word):
+    node = judged(3, n2={"applied": 20, "caught_up": False, **follower}).node("n2")
+
+    assert (node.label, node.word, node.state, node.lag) == (label, word, "behind", 30)
+
+
 def test_a_leader_is_never_called_behind():
     leader = judged(3, n1={"applied": 20, "caught_up": False}).node("n1")
 
@@ -223,7 +239,7 @@ def test_a_joint_configuration_needs_both_majorities():
 
     assert (judged(5, everyone=joint).joint, judged(5, everyone=joint).may_fail) == (True, 1)
     health = judged(5, everyone=joint, n2="killed", n3="killed")
-    assert health.summary == "1 of 3 nodes answer, 2 must agree; writes will wait"
+    assert health.summary == "1 of 3 nodes answer, 2 must agree"
 
 
 def test_nodes_without_data_are_no_quorum():

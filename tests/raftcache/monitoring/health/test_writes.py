@@ -58,7 +58,8 @@ def check_verdict(faults, leader):
     if health.verdict == "no leader":
         assert health.summary.startswith("an election is" if can_elect else "no election can end")
     if spare < 0:
-        assert "too few nodes can store writes" in health.problems[0]
+        has_bad_disk = bool({"full", "stalled"} & set(faults))
+        assert ("too few nodes can store writes" in health.problems[0]) == has_bad_disk
         for name, fault in zip(names(len(faults)), faults, strict=True):
             if fault not in STORING:
                 assert name in health.problems[0]
