@@ -24,7 +24,7 @@ class Writes(msgspec.Struct, frozen=True):
     """Acknowledged, but the last read of the key proves that they are gone."""
     unknown: int = 0
     refused: int = 0
-    """Certainly without effect, as with a full disk or no leader. Failed conditions do not count."""
+    """Certainly without effect, as with a full disk. Failed conditions do not count."""
     twice: int = 0
     """Changes of keys beyond all writes that can have taken effect."""
     unread: int = 0
