@@ -2,16 +2,14 @@
 
 import json
 import re
-import subprocess
 
 import pytest
 import yaml
 
 from raftcache.gateway.api.prometheus import exposition
-from tests.support.paths import ROOT
-from tests.support.programs import program
 
-DOCS = ROOT / "docs" / "monitoring"
+from .promtool import RULES, run_promtool
+
 NODES = ("n1", "n2", "n3")
 HEALTHY = {
     "up": "1x30",
@@ -159,20 +157,12 @@ def test_exactly_the_expected_alerts_fire(tmp_path):
     run_promtool(tests, tmp_path)
 
 
-def run_promtool(tests, tmp_path, **settings):
-    path = tmp_path / "tests.yml"
-    rules = [str(DOCS / "alerts.yml")]
-    path.write_text(json.dumps({"rule_files": rules, "tests": tests, **settings}))
-
-    subprocess.run([program("promtool", "system"), "test", "rules", path], check=True)
-
-
 @pytest.mark.slow
 def test_the_alert_for_a_consumer_group_has_its_figures(tmp_path):
     labels = {"job": "raftcache", "database": "0", "key": 'a"b', "group": "billing"}
     selector = ",".join(f"{name}={json.dumps(value)}" for name, value in labels.items())
     values = {"unserved_seconds": 660, "lag": 300, "pending": 7, "consumers": 2}
-    groups = yaml.safe_load((DOCS / "alerts.yml").read_text())["groups"]
+    groups = yaml.safe_load(RULES.read_text())["groups"]
     [rule] = [rule for each in groups for rule in each["rules"] if "_group_" in rule["expr"]]
     texts = {
         "summary": 'The consumer group billing of a"b in database 0 took or acknowledged no entry '
@@ -190,14 +180,14 @@ def test_the_alert_for_a_consumer_group_has_its_figures(tmp_path):
 
 
 def test_every_alert_is_tested():
-    defined = re.findall(r"alert: RaftCache(\w+)", (DOCS / "alerts.yml").read_text())
+    defined = re.findall(r"alert: RaftCache(\w+)", RULES.read_text())
 
     assert {alert for _, _, alerts in situations() for alert in alerts} == set(defined)
 
 
 @pytest.mark.parametrize("is_gateway", [True, False])
 def test_every_metric_of_the_alerts_is_exposed(is_gateway):
-    used = set(re.findall(r"raftcache_[a-z_]+", (DOCS / "alerts.yml").read_text()))
+    used = set(re.findall(r"raftcache_[a-z_]+", RULES.read_text()))
 
     exposed = re.findall(r"# TYPE (\w+)", exposition({}, is_gateway=is_gateway).decode())
 

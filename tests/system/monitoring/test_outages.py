@@ -11,7 +11,7 @@ from raftcache.monitoring.health.observations import UNHEARD_MS
 from raftcache.monitoring.health.writes import STALLED_MS
 from tests.raftcache.monitoring.health.clusters import judged, names, observed
 
-from .test_alerts import run_promtool
+from .promtool import run_promtool
 
 SCRAPE_SECONDS = 15
 FULL = {"disk": {"is_full": True, "is_short": True}}
