@@ -38,7 +38,7 @@ launch() {
 find_python() {
     seen=
     fallback=
-    candidates=${RAFTCACHE_PYTHON:-python3 python3.14 python3.13 python3.12 python3.11 python python3.15}
+    candidates=${RAFTCACHE_PYTHON:-python3 python3.15 python3.14 python3.13 python3.12 python3.11 python python3.16}
     set -f # a * in a name is no pattern
     # shellcheck disable=SC2086 # split into words on purpose
     set -- $candidates
@@ -87,7 +87,7 @@ can_install_all_wheels() {
     "$1" -I -c '
 import sys
 from importlib.util import find_spec
-has_wheels = sys.version_info[:2] <= (3, 14) and "t" not in sys.abiflags
+has_wheels = sys.version_info[:2] <= (3, 15) and "t" not in sys.abiflags
 has_pip = find_spec("pip") or find_spec("ensurepip")
 sys.exit(0 if has_wheels and has_pip else 1)
 ' >/dev/null 2>&1

@@ -4,7 +4,9 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import sysconfig
+import tarfile
 import zipfile
 from pathlib import Path
 
@@ -66,6 +68,19 @@ def test_the_wheel_holds_the_product_and_nothing_else(wheel: Path) -> None:
     assert not [name for name in names if "__pycache__" in name]
     assert {"raftcache/py.typed", "raftcache_orchestrator/py.typed"} <= set(names)
     assert [name for name, rest in needs if "extra" not in rest] == ["msgspec", "pyzmq"]
+
+
+def test_the_source_archive_holds_only_what_the_wheel_needs(tmp_path: Path) -> None:
+    build = ("-m", "build", "--sdist", "--no-isolation", "--outdir", str(tmp_path))
+    done = run(Path(sys.executable), *build, cwd=ROOT)
+    assert done.returncode == 0, done.stderr
+
+    with tarfile.open(next(tmp_path.glob("*.tar.gz"))) as archive:
+        top = {name.split("/")[1] for name in archive.getnames()}
+
+    of_the_backend = {".gitignore", "PKG-INFO", "pyproject.toml"}
+    manual = {"docs", "README.md", "CHANGELOG.md", "LICENSE"}
+    assert top - of_the_backend == {"raftcache", "orchestrator", *manual}
 
 
 @pytest.mark.parametrize("path", ["start/tutorial.md", "guides/testing-your-service.md"])

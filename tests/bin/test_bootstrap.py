@@ -162,7 +162,7 @@ def test_other_failures_of_pip_are_not_taken_for_a_missing_wheel(bootstrap, outp
         (NEWEST_PYTHON, "x86_64", set()),
         ("3.11", "aarch64", set()),
         ("3.11", "ppc64le", {"zlib-ng"}),
-        ("3.15", "arm64", {"lupa"}),
+        ("3.15", "arm64", set()),
         ("3.16", "x86_64", {"lupa", "zlib-ng"}),
     ],
 )

@@ -5,7 +5,7 @@ from typing import Final
 
 from raftcache.common.text.program import IS_INSTALLED, PROGRAM_NAME
 
-NEWEST_PYTHON: Final = "3.14"
+NEWEST_PYTHON: Final = "3.15"
 """The newest Python for which lupa has wheels. pyproject.toml and bin/launch.sh repeat it."""
 
 _PIP: Final = "pip" if IS_INSTALLED else "pip --python .venv/bin/python"
