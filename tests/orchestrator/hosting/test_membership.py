@@ -481,6 +481,44 @@ def test_names_of_removed_nodes_are_reused_up_to_the_limit() -> None:
     assert growing(state, None)[0].added == ["n2", "n4"]
 
 
+def add_nodes(state: ClusterState, count: int = 1, **options) -> dict[str, int]:
+    """Add nodes to the state, and return their client ports."""
+    records = plan_addition(state, count, "add", **options)[1]
+    state.nodes += records
+    ports = [port for _, _, port in state.ports()]
+    assert len(set(ports)) == len(ports)
+    return {record.name: int(record.client.rpartition(":")[2]) for record in records}
+
+
+def test_new_nodes_skip_the_numbers_whose_ports_other_nodes_have() -> None:
+    state = new_state(Spec(), 1, 7400)
+
+    assert add_nodes(state, name="east") == {"east": 7402}
+    assert add_nodes(state, name="west", peer_port=7504) == {"west": 7403}
+    assert add_nodes(state, 2) == {"n5": 7405, "n6": 7406}
+
+
+def test_a_node_whose_ports_another_node_has_gets_other_ports() -> None:
+    state = new_state(Spec(), 1, 7400)
+    add_nodes(state, name="east")
+
+    assert add_nodes(state, name="n2") == {"n2": 7401 + NODES_MAX}
+
+
+def test_a_cluster_with_peer_ports_of_its_own_grows_up_to_the_limit() -> None:
+    state = new_state(Spec(), 1, 7400)
+    add_nodes(state, name="east", peer_port=7503)
+
+    assert len(add_nodes(state, NODES_MAX - 2)) == NODES_MAX - 2
+
+
+def test_with_automatic_ports_no_number_is_skipped() -> None:
+    state = new_state(Spec(base_port=None), 1, 7400)
+    add_nodes(state, name="east")
+
+    assert list(add_nodes(state)) == ["n2"]
+
+
 def test_removal_picks_down_nodes_first_then_the_highest_numbers() -> None:
     state = new_state(Spec(), 11, 7400)
 

@@ -23,6 +23,7 @@ from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache import Client
 from raftcache.settings import shared_values
 from tests.support.advice import follow_advice
+from tests.support.shell import SMALL_LOG
 from tests.support.waiting import BOUND_S
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("checked_dry_runs")]
@@ -460,3 +461,17 @@ def test_a_recovery_leaves_an_edit_of_nodes_to_up(shell):
     shell.document("recover", "--yes")
 
     assert "the cluster has 2;\n  bin/cluster up" in shell.status("ok")["size_edit"]
+
+
+def test_a_cluster_grows_after_a_node_with_its_own_name(shell):
+    file = shell.folder / "cluster.yaml"
+    rest = f"base_port: {shell.reserve_ports()}\n{SMALL_LOG}"
+    file.write_text(f"nodes: 1\n{rest}")
+    shell.document("up")
+    shell.document("add", "east")
+    shell.document("add", "west")
+    file.write_text(f"nodes: 4\n{rest}")
+
+    shell.document("up")
+
+    assert {node["name"] for node in shell.remembered()["nodes"]} == {"n1", "east", "west", "n4"}
