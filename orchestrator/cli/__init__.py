@@ -15,6 +15,7 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from raftcache.common.process.imports import permanent_imports
+from raftcache.common.process.signals import unblock_signals
 from raftcache.common.system.cluster_support import CAN_RUN_CLUSTER
 
 from ..errors import EXIT_BROKEN_PIPE, EXIT_INTERRUPTED, EXIT_OUTPUT_FAILED, UnsupportedSystem
@@ -33,6 +34,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     outcome = "the command was interrupted, and"
     try:
         if arguments is None:
+            unblock_signals()
             _use_utf8()
         _allow_own_access()
         _open_closed_streams()
