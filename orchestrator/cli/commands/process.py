@@ -107,8 +107,14 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
         failover = inject(call.paths, nodes, wait=not options.no_wait, fault_id=fault_id)
         led = failover.old_leader
         term = f" (led term {failover.old_term})"
-        names = [f"{name}{term}" if name == led else name for name in failover.nodes]
-        console.say(f"{done} {list_processes(names)}")
+        down = failover.already_down
+        hit = [name for name in failover.nodes if name not in down]
+        if names := [f"{name}{term}" if name == led else name for name in hit]:
+            console.say(f"{done} {list_processes(names)}")
+        if down:
+            console.say(
+                f"{list_processes(down)} {'was' if len(down) == 1 else 'were'} already down"
+            )
         if fault == "pause":
             _report_down(call, failover.nodes)
         back = "resume" if fault == "pause" else "start"
@@ -225,7 +231,7 @@ def document_failover(console: Console, failover: Failover, **more: Any) -> None
     fields = {
         name: value
         for name, value in msgspec.structs.asdict(failover).items()
-        if name not in {"up", "alive", "size", "at_ms"}
+        if name not in {"up", "alive", "size", "at_ms", "already_down"}
     }
     console.document(
         **fields | _processes_as_json(failover.nodes),

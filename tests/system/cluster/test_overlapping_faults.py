@@ -66,6 +66,21 @@ def other_terminal(shell, *words):
     assert "interrupted: " in err
 
 
+@pytest.mark.parametrize(
+    ("verb", "done"), [("kill", "killed"), ("stop", "stopped"), ("pause", "paused")]
+)
+def test_a_node_that_was_down_is_not_reported_as_hit(shell, cluster, verb, done):
+    cluster.kill("n1")
+
+    code, out, _ = shell(verb, "n1")
+    assert (code, out.splitlines()[0]) == (0, "n1 was already down")
+    assert done not in out
+    assert shell.document(verb, "n1")["nodes"] == ["n1"]
+
+    first, second, *_ = shell(verb, "n1,n2", "--no-wait")[1].splitlines()
+    assert (first.split()[:2], second) == ([done, "n2"], "n1 was already down")
+
+
 def change_process(shell, cluster, rng, name):
     node = cluster.status().node(name)
     if not node.has_process:
