@@ -41,7 +41,8 @@ def open_as_export(
             _restore(temporary, name, snapshot, notes)
             temporary.up()
             with closing(LocalAccess(temporary.cluster.paths).client(seconds)) as client:
-                file.writelines(map(json_lines.encode, Exporter(client, b"", notes).pages()))
+                pages = Exporter(client, b"", notes, verb="read").pages()
+                file.writelines(map(json_lines.encode, pages))
         yield file
 
 

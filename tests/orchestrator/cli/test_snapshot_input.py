@@ -10,6 +10,7 @@ import tempfile
 
 import pytest
 
+from orchestrator import progress
 from orchestrator.admin.data.exporter import Exporter
 from orchestrator.hosting.temporary import TemporaryCluster
 from raftcache.client import Client, RequestError
@@ -117,6 +118,16 @@ def test_a_snapshot_is_imported_from_a_pipe(shell, send, by_path):
     shell.document("import", path if by_path else "-")
 
     assert shell("get", "a")[1] == "b\n"
+
+
+def test_the_import_of_a_backup_reports_no_export(shell, monkeypatch):
+    shell.document("up")
+    monkeypatch.setattr(progress, "NOTIFY_SECONDS", 0)
+
+    code, out, err = shell("import", "saved")
+
+    assert (code, "read 1 of about 1 keys" in err) == (0, True)
+    assert "export" not in out + err
 
 
 def test_the_temporary_node_of_an_import_needs_a_credential(shell, monkeypatch):
