@@ -1,13 +1,13 @@
 """Exceptions of the orchestrator, each with the exit code of the command line."""
 
 import errno
-import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import ClassVar
 
 from raftcache.common.system.cluster_support import ADVICE_FOR_WINDOWS
+from raftcache.common.text.outcomes import without_no_effect_claim
 
 EXIT_OK = 0
 EXIT_CHECK_FAILED = 1
@@ -20,9 +20,6 @@ EXIT_TRY_AGAIN = 75
 EXIT_CONFIGURATION = 78
 EXIT_INTERRUPTED = 130
 EXIT_BROKEN_PIPE = 141
-
-_NO_EFFECT = r"nothing (?:was (?:done|changed|written)|has changed)"
-_NO_EFFECT_CLAIM = re.compile(rf"^{_NO_EFFECT}: |[;:,] (?:and |so )?{_NO_EFFECT}")
 
 
 class OrchestratorError(Exception):
@@ -147,14 +144,6 @@ def file_error(error: OSError, hint: str = "") -> BadConfiguration:
     if error.filename and error.errno in {errno.EACCES, errno.EPERM, errno.EROFS}:
         return UnusablePath(message, path=Path(str(error.filename)), hint=hint)
     return BadConfiguration(message, hint=hint)
-
-
-def without_no_effect_claim(message: str) -> str:
-    """Return the message of a failed step, for an operation whose earlier steps had an effect.
-
-    A step, or the node that refuses it, says "nothing was changed" about that step alone.
-    """
-    return _NO_EFFECT_CLAIM.sub("", message)
 
 
 @contextmanager

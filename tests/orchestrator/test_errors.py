@@ -2,7 +2,8 @@
 
 import pytest
 
-from orchestrator.errors import NoQuorum, reporting_changes, without_no_effect_claim
+from orchestrator.errors import NoQuorum, reporting_changes
+from raftcache.common.text.outcomes import without_no_effect_claim
 
 
 @pytest.mark.parametrize(
@@ -10,6 +11,7 @@ from orchestrator.errors import NoQuorum, reporting_changes, without_no_effect_c
     [
         ("no quorum; nothing was done", "no quorum"),
         ("nothing was done: n1 is the only node", "n1 is the only node"),
+        ("nothing was written, because no session is open", "no session is open"),
         ("too large: nothing was changed; send fewer", "too large; send fewer"),
         ("the key is lost, and nothing was changed", "the key is lost"),
         ("n1 is still the leader, and nothing has changed", "n1 is still the leader"),

@@ -7,6 +7,7 @@ here.
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from raftcache.common.text.outcomes import WRITE_IN_DOUBT
 from raftcache.node.monitoring.histograms import FORWARDED, OK, NodeMetrics, Reply
 from raftcache.protocol.peer import Answer
 from raftcache.protocol.refusals import Refused
@@ -95,10 +96,13 @@ class ReplySender:
         )
 
     def give_up(self, requests: Iterable[Pending], why: str) -> None:
-        """Reply that the outcome is unknown: a write may still be committed."""
+        """Reply that the outcome is unknown: a write may still be committed.
+
+        A session can simply be opened again, because the unused one expires.
+        """
         for pending in requests:
-            if pending.request.is_mutation:
-                message = f"{why}: the write may or may not be applied; read to find out"
+            if pending.request.is_mutation and pending.request.op != "session_open":
+                message = why + WRITE_IN_DOUBT
             else:
                 message = f"{why}: try again"
             self.refuse(pending, "timeout", message, applied=UNKNOWN)

@@ -158,6 +158,7 @@ def test_error_says_whether_keys_were_deleted(client, node):
     node.before = lambda request: request["op"] == "batch" and refusal("forbidden")
     with pytest.raises(Forbidden):
         client.clear()
-    node.before = lambda request: "after" in request and refusal("forbidden")
-    with pytest.raises(OutcomeUnknown, match="4 keys were deleted"):
+    refused = refusal("forbidden") | {"message": "not allowed: nothing was changed"}
+    node.before = lambda request: "after" in request and refused
+    with pytest.raises(OutcomeUnknown, match=r"4 keys were deleted.*not allowed$"):
         client.clear()

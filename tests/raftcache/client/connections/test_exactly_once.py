@@ -241,6 +241,28 @@ def test_write_is_not_sent_if_its_session_cannot_be_opened(client, store):
     assert "incr" not in store.ops()
 
 
+def test_doubt_about_a_session_is_no_doubt_about_the_write(client, store):
+    message = "n1 has no majority: the write may or may not be applied; read to find out"
+    unknown = refusal("timeout") | {"applied": "unknown", "message": message}
+    store.refuse = lambda request: unknown if request["op"] == "session_open" else None
+
+    with pytest.raises(Unreachable, match=r"nothing was written.*no majority") as raised:
+        client.incr("n", timeout=1)
+
+    assert "may" not in str(raised.value)
+
+
+def test_a_write_in_doubt_does_not_quote_that_a_retry_has_changed_nothing(client, store):
+    first = [refusal("timeout") | {"applied": "unknown"}]
+    later = refusal("overloaded") | {"message": "the database is locked: nothing was changed"}
+    store.refuse = lambda request: (first or [later]).pop() if request["op"] == "incr" else None
+
+    with pytest.raises(OutcomeUnknown, match=r"may have been done.*is locked") as raised:
+        client.incr("n", timeout=1)
+
+    assert "nothing" not in str(raised.value)
+
+
 def test_no_session_is_opened_if_exactly_once_is_off(connect, store):
     client = connect(exactly_once=False)
     client.set("k", "v")
