@@ -59,6 +59,8 @@ class BaseNode:
     """The routing ids of clients that have many replies left to read. Their reads wait."""
     disk_fault: Callable[[], dict[str, Any]] = dict
     """Returns the injected fault of the disk. It is only reported: no decision may depend on it."""
+    is_measuring_disk: Callable[[], bool] = bool
+    """Returns whether the node has yet to notice the last change of that fault."""
 
     def __post_init__(self) -> None:
         """Create what follows from the arguments."""

@@ -4,6 +4,7 @@ No request has to reach a node for it to get its rules. So a node that starts, j
 after a pause has the present rules before it handles a message.
 """
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -39,6 +40,7 @@ class FaultFileReader:
         self._applied = _NodeRules()
         self.files = FaultyFiles(lambda: self._read(is_forced=False).disk)
         """The node's disk. It follows the file from the start, before the first :meth:`renew`."""
+        self.on_disk_changed: Callable[[DiskRule], None] = lambda _: None
 
     def renew(self, links: LinkFaults, now_ms: int, *, at_once: bool = False) -> bool:
         """Apply the rules of the file; return whether those of the links have changed."""
@@ -50,6 +52,8 @@ class FaultFileReader:
             return False
         before, self._applied = self._applied, rules
         self.files.set_bypass(is_on=rules.disk == DiskRule())
+        if rules.disk != before.disk:
+            self.on_disk_changed(rules.disk)
         if rules.links == before.links:
             return False
         links.replace(rules.links)

@@ -205,14 +205,15 @@ def run_link(call: CommandCall) -> None:
     ),
     switch("--full", help="behave as if the disk had no free space"),
     DURATION,
-    NO_WAIT,
+    switch("--no-wait", help="do not wait until the nodes have measured their space"),
 )
 def run_disk(call: CommandCall) -> None:
     """Make the disks of nodes slow or full, without damaging data or filling the real disk.
 
-    A node notices the fault only when it writes, and can still use the space that its log has
-    reserved. For the same node, a later command replaces the earlier fault, with --for only for
-    that time. Nodes that are added later have healthy disks.
+    A node notices a delay only when it writes. With --full, the command waits until the nodes have
+    measured their space; they can still use what their logs have reserved. For the same node, a
+    later command replaces the earlier fault, with --for only for that time. Nodes that are added
+    later have healthy disks.
 
     Examples:
         bin/cluster disk leader --delay 200ms
@@ -318,8 +319,9 @@ def _report(console: Console, changed: LinkChange) -> None:
 def run_heal(call: CommandCall) -> None:
     """Remove the faults of links and disks, of all nodes or of some.
 
-    This waits until the running nodes have caught up. If too few nodes run for a majority, or the
-    remaining faults keep a node from the leader, a warning names the command that helps.
+    This waits until the running nodes have noticed their free space, and have caught up. If too few
+    nodes run for a majority, or the remaining faults keep a node from the leader, a warning names
+    the command that helps.
 
     Examples:
         bin/cluster heal

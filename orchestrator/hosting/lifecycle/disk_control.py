@@ -16,7 +16,7 @@ from ..access import prober_of
 from ..folder.paths import Paths
 from ..folder.state import MEMORY, load_existing, update_state
 from .link_control import Network, read_links
-from .link_rules import change_rules
+from .link_rules import await_measured, change_rules
 
 FSYNC_SETTING = "storage: {durability: fsync}"
 
@@ -72,7 +72,7 @@ def warn_of_delays(
 def inject(
     paths: Paths, selectors: Sequence[str], rule: DiskRule, *, wait: bool = True, fault_id: str = ""
 ) -> DiskChange:
-    """Inject a fault; with ``wait``, wait for the end of an election that is in progress.
+    """Inject a fault; with ``wait``, wait until it is in force, and until an election has ended.
 
     With a ``fault_id``, :func:`.link_control.undo` can end the fault.
 
@@ -96,6 +96,8 @@ def inject(
         state.saw_leader(view.leader, view.term)
         fault = DiskFault(rule=rule, names=tuple(names), id=fault_id)
         change = change_rules(paths, lambda faults: faults.with_disk_fault(fault))
+        if wait:
+            await_measured(paths, change)
         failover = await_new_leader(
             state, prober, before=view, lost=[], began_ms=change.at_ms, wait=wait
         )

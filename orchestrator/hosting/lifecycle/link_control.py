@@ -31,7 +31,7 @@ from ..folder.fault_file import FaultFile, update_faults
 from ..folder.paths import Paths
 from ..folder.state import load_existing, update_state
 from ..selection import observe_for_selectors
-from .link_rules import RuleChange, change_rules, read_rules
+from .link_rules import RuleChange, await_measured, change_rules, read_rules
 
 
 class LinkPlan(msgspec.Struct, frozen=True):
@@ -268,6 +268,8 @@ def _heal_named_disks(paths: Paths, texts: Sequence[str]) -> tuple[DiskFault, ..
 
 def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: bool) -> HealResult:
     """With ``wait``, wait until the nodes have caught up, as far as they can in the usual time."""
+    if wait:
+        await_measured(paths, change)
     state = load_existing(paths)
     has_ended_faults = change.after != change.before
     seconds = WAIT_SECONDS * state.slowness if wait and has_ended_faults else 0.0

@@ -214,3 +214,23 @@ def test_a_touched_file_is_lost_only_if_its_content_has_changed(
 
     assert wal.lost_files() == ([str(identity)] if is_damaged else [])
     wal.close(clean=False)
+
+
+def test_space_is_measured_at_once_and_room_after_earlier_work(tmp_path: Path, monkeypatch) -> None:
+    make(str(tmp_path))
+    wal = reopen(str(tmp_path))[0]
+    writer = WalWriter(wal, lambda: None)
+    may_continue = threading.Event()
+    writer.run(may_continue.wait)
+    writer.run(lambda: setattr(writer, "has_room", False))
+    monkeypatch.setattr(wal, "free_bytes", lambda: 7)
+
+    has_checked_room = writer.measure()
+    writer.begin()
+    at_once = (writer.free_bytes, has_checked_room.is_set())
+    may_continue.set()
+
+    assert at_once == (7, False)
+    assert has_checked_room.wait(30)
+    assert writer.has_room
+    writer.close(clean=True)

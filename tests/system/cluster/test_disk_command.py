@@ -5,11 +5,12 @@ import pytest
 from orchestrator.admin.observe import start_progress
 from orchestrator.errors import TryAgain
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.lifecycle import disk_control, link_control, process_control
+from orchestrator.hosting.lifecycle import disk_control, link_control, link_rules, process_control
 from orchestrator.hosting.lifecycle.link_rules import change_rules
 from orchestrator.hosting.lifecycle.stop import stop_cluster
 from orchestrator.hosting.membership.commands import begin
-from tests.support.shell import BOUND_S, cluster_in
+from raftcache import NoSpace
+from tests.support.shell import BOUND_S, SMALL_LOG, cluster_in
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.processes
@@ -45,6 +46,72 @@ def test_faults_overlap_and_outlast_a_replacement(shell, cluster):
     code, out, _ = shell("status")
     assert code != 0
     assert "disk of n2: delay 5 ms" in out
+
+
+def full_disks(cluster):
+    return {name for name, status in cluster.status().reported.items() if status.disk.is_short}
+
+
+def test_a_full_disk_is_in_force_exactly_within_its_block(cluster):
+    with cluster.client(timeout=BOUND_S) as client:
+        for number in range(3):
+            client.set(f"before/{number}", "value")
+            with cluster.disk("all", full=True), pytest.raises(NoSpace):
+                client.set(f"within/{number}", "value")
+            client.set(f"after/{number}", "value")
+
+
+@pytest.mark.parametrize("end", ["heal", "heal n1", "heal all", "disk n1 --delay 1ms"])
+def test_commands_return_when_the_node_has_measured_its_disk(shell, cluster, end):
+    shell.document("disk", "n1", "--full")
+    assert full_disks(cluster) == {"n1"}
+
+    shell.document(*end.split())
+    assert not full_disks(cluster)
+
+
+def test_a_log_that_had_no_room_has_room_after_the_block(tmp_path):
+    with cluster_in(tmp_path, YAML + SMALL_LOG) as small:
+        cluster = Cluster.at(small.folder / "cluster.yaml")
+
+        def has_no_room():
+            return cluster.status().reported["n3"].disk.is_full
+
+        def fills_log():
+            client.set("key", bytes(50_000))
+            return has_no_room()
+
+        with (
+            cluster.client(timeout=BOUND_S) as client,
+            cluster.disk("n3", delay_ms=200),
+        ):
+            cluster.transfer("n1")
+            with cluster.disk("n3", full=True):
+                wait_until(fills_log, "the log of n3 has used up its reserved space")
+            assert not has_no_room()
+
+
+def test_a_stalled_sync_does_not_hide_a_full_disk(cluster):
+    cluster.disk("n3", delay_ms=60_000, wait=False)
+    with cluster.client(timeout=BOUND_S) as client:
+        client.set("stalls", "the log of n3")
+
+    cluster.disk("n3", delay_ms=60_000, full=True)
+
+    assert full_disks(cluster) == {"n3"}
+
+
+def test_only_a_change_of_free_space_is_awaited(shell, cluster, monkeypatch):
+    awaited = []
+    monkeypatch.setattr(link_rules, "_still_measuring", lambda _, names: awaited.extend(names))
+    for words in ("disk n1 --delay 1ms", "heal", "disk n1 --full --no-wait", "heal --no-wait"):
+        shell.document(*words.split())
+    assert not awaited
+
+    cluster.disk("n2", full=True)
+    cluster.disk("n3", full=True)
+    cluster.heal("n2")
+    assert awaited == ["n2", "n3", "n2"]
 
 
 def test_up_names_the_faults_that_it_leaves_in_force(shell, cluster):

@@ -33,7 +33,13 @@ from ....hosting.cluster import Cluster
 from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.paths import Paths
 from ....hosting.lifecycle import process_control
-from ....hosting.lifecycle.link_rules import change_rules, confirm_rules
+from ....hosting.lifecycle.link_rules import (
+    REQUEST_SECONDS,
+    RuleChange,
+    await_measured,
+    change_rules,
+    confirm_rules,
+)
 from ....hosting.lifecycle.process_faults import restore_processes
 from ....hosting.membership.commands import begin, try_resolve_interrupted
 from ....progress import polling
@@ -264,7 +270,7 @@ class FaultInjector:
         """
         self.undo_all()
         process_control.resume(self.paths, ["paused"])
-        change_rules(self.paths, lambda faults: faults.healed(faults.nodes))
+        self._change_rules(lambda faults: faults.healed(faults.nodes))
         if self._damaged_nodes is not None and self._damaged_nodes.damaged:
             # A replacement needs the other nodes.
             process_control.start(self.paths, wait=False)
@@ -348,8 +354,14 @@ class FaultInjector:
                 self._follow(after=fault)
         self._wake.set()
 
+    def _change_rules(self, edit: Callable[[FaultList], FaultList]) -> RuleChange:
+        """Change the faults. A longer wait for a slow node would delay the other steps."""
+        change = change_rules(self.paths, edit)
+        await_measured(self.paths, change, REQUEST_SECONDS)
+        return change
+
     def _add_rules(self, entry: _OpenFault, add: Callable[[FaultList], FaultList]) -> None:
-        change = change_rules(self.paths, add)
+        change = self._change_rules(add)
         confirmed_ms = change.confirmed_among(entry.nodes_with_rules)
         entry.fault.at_ms = min(confirmed_ms, default=change.at_ms)
         entry.is_confirmed = bool(confirmed_ms)
@@ -373,7 +385,7 @@ class FaultInjector:
         with self._lock:
             self._follow()
             if fault.action == "heal":
-                change = change_rules(self.paths, lambda faults: faults.healed(names, self.owner))
+                change = self._change_rules(lambda faults: faults.healed(names, self.owner))
                 fault.at_ms = change.at_ms
             else:
                 states = [PAUSED] if fault.action == "resume" else None
@@ -416,7 +428,7 @@ class FaultInjector:
         fault = entry.fault
         at_ms: float = whole_ms_now()
         if fault.action in RULE_FAULTS:
-            change = change_rules(self.paths, lambda faults: faults.without(entry.id))
+            change = self._change_rules(lambda faults: faults.without(entry.id))
             at_ms = max(change.confirmed_among(entry.nodes_with_rules), default=change.at_ms)
         elif entry.is_on_load:
             self._pools[fault.selector].restore(*fault.targets)
