@@ -213,7 +213,7 @@ CLASSES = {
     "Failover": Names(
         """after_ms alive at_ms changed has_quorum leader nodes old_leader old_term quorum reason
         size term up votes waited_seconds""",
-        internal="failover",
+        internal="already_down failover",
         origin="Cluster.kill",
     ),
     "FaultRule": Names(
