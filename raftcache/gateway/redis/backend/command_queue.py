@@ -18,6 +18,7 @@ import msgspec
 from raftcache.client.raw import Deliver, Operation, QueueLimits, RequestQueue, Result
 from raftcache.errors import RequestError, ResultsFull, Unreachable
 from raftcache.gateway.redis.commands.effects import databases_of, is_pop, is_truncated
+from raftcache.gateway.redis.limits import SMALL_INPUT_BYTES
 from raftcache.limits import BATCH_OPS_MAX
 
 from . import batches
@@ -226,8 +227,9 @@ class CommandQueue(RequestQueue[Entry]):
     def _drops(self, entry: Entry) -> bool:
         context = entry.context
         is_cache = not context.waits.for_quorum
-        is_awaited = not context.is_abandoned if is_cache else context.waits_through_outage
-        if is_awaited:
+        if is_cache and (entry.size < SMALL_INPUT_BYTES or not context.is_abandoned):
+            return False
+        if context.waits_through_outage:
             return False
         if entry.deadline_ms + LEFT_MS > (monotonic() + self._sender.seconds) * 1_000:
             return False
