@@ -7,6 +7,7 @@ Clients retry a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUST
 from typing import Final
 
 from raftcache import errors
+from raftcache.common.text.outcomes import without_no_effect_claim
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.resp.replies import ErrorCode, ReplyError, unavailable
 from raftcache.settings import JOB_SHARE_SETTING
@@ -63,8 +64,9 @@ def is_unavailable(error: errors.RequestError | ReplyError, *, writes: bool) -> 
 
 def partly_done(what: str, error: RequestError) -> ReplyError:
     """Return the reply of a write that has failed after some of its chunks were applied."""
+    cause = without_no_effect_claim(str(error))
     return _uncertain(
-        f"the command was interrupted, and may have been applied only to {what}: retry it ({error})"
+        f"the command was interrupted, and may have been applied only to {what}: retry it ({cause})"
     )
 
 

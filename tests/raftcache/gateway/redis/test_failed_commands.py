@@ -3,6 +3,8 @@
 import msgspec
 import pytest
 
+from raftcache.errors import NoLeader
+from raftcache.gateway.redis.commands.error_replies import partly_done
 from raftcache.gateway.redis.limits import LARGE_READS_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX
 from tests.support.fake_node import refusal
@@ -99,3 +101,9 @@ def test_a_previous_value_without_room_is_not_taken_for_a_missing_key(cluster):
 
     assert reply == b"*2\r\n*4\r\n" + b"$%d\r\n%b\r\n" % (MIB, bytes(MIB)) * 5
     assert cluster.wire.ask("GET", "a") == b"$3\r\nnew\r\n"
+
+
+def test_an_interrupted_write_does_not_quote_that_nothing_was_written():
+    reply = partly_done("some keys", NoLeader("there is no leader; nothing was written"))
+
+    assert reply.text.endswith(b"there is no leader)")
