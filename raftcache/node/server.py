@@ -265,7 +265,7 @@ class Server(NodeContext):
             leases=self._leases,
             snapshots=self.snapshots,
             active_alarms=self._check_alarms(),
-            write_ticks=self._driver.write_ticks,
+            disk=self.disk,
         ).fields()
 
     def _check_alarms(self) -> list[str]:

@@ -214,6 +214,27 @@ def test_the_verdict_admits_that_a_large_value_holds_up_writes_on_thin_links():
     cluster.run_until(lambda: not health_of(cluster).writes)
 
 
+@pytest.mark.parametrize("sync_ms", [STALLED_MS + 500, 2 * STALLED_MS])
+def test_writes_wait_throughout_each_of_many_stalled_syncs(sync_ms):
+    cluster, leader, _ = ready()
+    slow = msgspec.structs.replace(cluster.profile, disk_us=(sync_ms * 1_000,) * 2)
+    for process in cluster.running:
+        process.writer.profile = slow
+    effects = []
+
+    for _ in range(5 * sync_ms // 200):
+        cluster.request(leader, "set", key=b"k", value=b"v")
+        cluster.run_ms(200)
+        effects.append(health_of(cluster).writes)
+
+    later = effects[len(effects) // 5 :]
+    assert later.count("wait") >= 0.9 * len(later)
+    for process in cluster.running:
+        process.writer.profile = cluster.profile
+    cluster.run_ms(sync_ms + 200)
+    assert health_of(cluster).writes == ""
+
+
 def fill_disk(cluster, name):
     cluster.hosts[name].disk.capacity_bytes = 0
 
