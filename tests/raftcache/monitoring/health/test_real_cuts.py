@@ -142,3 +142,9 @@ def test_nodes_have_lost_nothing_while_they_create_their_cluster(term, verdict):
     health = judged(3, None, n1={"role": "pre_candidate", "term": term}, n2=new, n3=new)
 
     assert (health.verdict, bool(health.advice)) == (verdict, bool(term))
+
+
+def test_a_partition_before_the_first_election_is_not_taken_for_a_new_cluster():
+    health = judged(3, None, APART, everyone={"term": 0})
+
+    assert (health.verdict, health.next_command) == ("no quorum", "bin/cluster heal")
