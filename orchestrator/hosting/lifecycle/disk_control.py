@@ -96,7 +96,7 @@ def inject(
         state.saw_leader(view.leader, view.term)
         fault = DiskFault(rule=rule, names=tuple(names), id=fault_id)
         change = change_rules(paths, lambda faults: faults.with_disk_fault(fault))
-        if wait:
+        if wait and rule.full:  # With a delay instead, a check for room could take as long.
             await_measured(paths, change)
         failover = await_new_leader(
             state, prober, before=view, lost=[], began_ms=change.at_ms, wait=wait
