@@ -116,7 +116,7 @@ def _inject(call: CommandCall, fault: str, done: str, inject: Callable[..., Fail
                 f"{list_processes(down)} {'was' if len(down) == 1 else 'were'} already down"
             )
         if fault == "pause":
-            _report_down(call, failover.nodes)
+            _report_down(call, hit)
         back = "resume" if fault == "pause" else "start"
         if GATEWAY in names:
             effect = "get no replies" if fault == "pause" else "have lost their connections"
