@@ -26,7 +26,7 @@ import asyncio
 import enum
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import chain
 from time import monotonic
@@ -36,7 +36,11 @@ from raftcache.client.raw import Operation
 from raftcache.errors import InternalError, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.batches import PARTIAL_REFUSALS
-from raftcache.gateway.redis.backend.command_queue import BUSY_CONNECTIONS, BatchingDelay
+from raftcache.gateway.redis.backend.command_queue import (
+    BUSY_CONNECTIONS,
+    RENEW_SHARE,
+    BatchingDelay,
+)
 from raftcache.gateway.redis.backend.database_locks import MustWaitError
 from raftcache.gateway.redis.backend.drain import withheld
 from raftcache.gateway.redis.backend.quorum import Quorum
@@ -93,6 +97,7 @@ class Scheduler:
         self._is_start_due = False
         self._batching_delay = BatchingDelay()
         self._predictor = Predictor()
+        self._renewed_at = 0.0
 
     async def run(self, transaction: ScriptTransaction) -> None:
         """Wait until a transaction has an outcome, is escalated, or is blocked by other writes."""
@@ -108,13 +113,20 @@ class Scheduler:
             transaction.stop_timer()
             self.pending_outcomes.remove(transaction.outcome)
         if isinstance(transaction.detour, Escalated):
-            self._restart_timers()
+            self._restart_timers(self._running)
 
-    def _restart_timers(self) -> None:
-        """Do not count the time that transactions have waited behind a large script."""
-        for other in chain(self._waiting, *(batch.waiting for batch in self._running)):
+    def _restart_timers(self, batches: Iterable[ScriptBatch]) -> None:
+        """Do not count the time that transactions have waited behind other transactions."""
+        self._renewed_at = monotonic()
+        for other in chain(self._waiting, *(batch.waiting for batch in batches)):
             if not (has_outcome(other) or other.is_committing):
                 other.start_timer()
+
+    def _keep_backlog_moving(self, batch: ScriptBatch, *, has_backlog: bool) -> None:
+        """Give transactions their time again if a commit had no room for them."""
+        is_due = monotonic() >= self._renewed_at + (1 - RENEW_SHARE) * self._backend.seconds
+        if is_due and (has_backlog or not all(map(has_outcome, batch.waiting))):
+            self._restart_timers([batch])
 
     def _start_soon(self) -> None:
         if self._waiting and self._newest is None and not self._is_start_due:
@@ -179,9 +191,11 @@ class Scheduler:
         began, count = monotonic(), len(batch.waiting)
         try:
             while group := batch.next_group():
+                has_backlog = bool(self._waiting)
                 attempt = await self._attempt(batch, group)
                 if attempt is _Attempt.COMMITTED:
                     batch.group_max = None
+                    self._keep_backlog_moving(batch, has_backlog=has_backlog)
                 elif attempt is _Attempt.ABANDONED:
                     batch.group_max = len(group)
                 elif group[0].conflicts > 1:  # A smaller group is more likely to succeed.
