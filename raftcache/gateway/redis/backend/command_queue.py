@@ -26,7 +26,7 @@ from .batches import PARTIAL_REFUSALS, Outcome
 from .context import CommandContext
 from .database_locks import LockedError
 from .merged_consumers import MergedConsumers, may_merge
-from .quorum import Quorum
+from .quorum import Quorum, drop_traceback
 
 BYTES_MAX: Final = 256 * 1024
 """Once a request reaches this size, no further operations are merged into it."""
@@ -294,6 +294,7 @@ class CommandQueue(RequestQueue[Entry]):
 
     async def _recover(self, batch: list[Entry], op: str, error: RequestError, sent: float) -> None:
         """Handle a failed batch. If only some entries may be at fault, retry it in halves."""
+        drop_traceback(error)
         outcome = batches.outcome_after(error, op, _operations_of(batch))
         if isinstance(outcome, list):
             self._distribute(batch, op, {"results": outcome}, sent)

@@ -26,6 +26,14 @@ _NOT_SENT: Final = "it was not sent, because earlier commands are unanswered"
 _T = TypeVar("_T")
 
 
+def drop_traceback(error: Exception) -> None:
+    """Free the encoded request in the frames of an error, which is part of a reference cycle.
+
+    The garbage collector counts objects and not bytes, so it would let many large requests pile up.
+    """
+    error.__traceback__ = error.__context__ = None
+
+
 class Quorum:
     """Tracks whether the gateway can reach a majority of the nodes.
 
@@ -147,6 +155,7 @@ class Quorum:
                 if not context.waits.for_quorum:
                     raise
                 failure = error
+                drop_traceback(error)
 
     async def extend(self, context: CommandContext) -> float:
         """Return the seconds to add to the deadline of a write with an unknown outcome.
