@@ -12,16 +12,20 @@ from raftcache.common.system.tcp_state import has_ended, unsent_in_kernel
 SENT_CHECK_SECONDS: Final = 0.1
 
 
+def buffered_output_bytes(transport: asyncio.Transport) -> int:
+    """Return how much output is in the memory of this process."""
+    below_tls = transport.get_extra_info("tcp_transport")
+    encrypted: int = 0 if below_tls is None else below_tls.get_write_buffer_size()
+    return transport.get_write_buffer_size() + encrypted
+
+
 def unsent_bytes(transport: asyncio.Transport) -> int | None:
     """Return how many bytes have not left this host, or None if the connection is closing."""
     if transport.is_closing():  # After an error, its buffer is empty too.
         return None
-    unsent = transport.get_write_buffer_size()
-    if (below_tls := transport.get_extra_info("tcp_transport")) is not None:
-        if below_tls.is_closing():
-            return None
-        unsent += below_tls.get_write_buffer_size()
-    return unsent + unsent_in_kernel(transport.get_extra_info("socket"))
+    if (below_tls := transport.get_extra_info("tcp_transport")) and below_tls.is_closing():
+        return None
+    return buffered_output_bytes(transport) + unsent_in_kernel(transport.get_extra_info("socket"))
 
 
 def is_sending(transport: asyncio.Transport) -> bool:

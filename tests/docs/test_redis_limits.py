@@ -89,6 +89,8 @@ ROWS = {
     ],
     "commands and replies of all connections": [
         limits.CONNECTIONS_BYTES_MAX,
+        limits.RESERVE_COMMAND_BYTES_MAX,
+        limits.RESERVE_BYTES,
         limits.DEADLOCK_SECONDS,
         limits.SILENT_COMMAND_SECONDS,
     ],

@@ -112,6 +112,10 @@ UNREAD_MESSAGES_BYTES_MAX: Final = 32 * MIB
 """With this much unread output, the next message closes a subscriber's connection."""
 CONNECTIONS_BYTES_MAX: Final = 256 * MIB
 """The limit for the buffers of all connections. Above it, stalled connections are closed."""
+RESERVE_BYTES: Final = 64 * MIB
+"""The memory above that limit for commands of ordinary size."""
+RESERVE_COMMAND_BYTES_MAX: Final = 2 * MIB
+"""The largest command that can use the reserve. Smaller commands can use more of it."""
 REPLIES_BYTES_MAX: Final = 2 * CONNECTIONS_BYTES_MAX
 """The limit for replies and subscriptions, whose size is not known before they exist. Above it, the
 connections with the most are closed even if their clients read."""

@@ -39,6 +39,8 @@ _INPUT_LIMITS: Final = {
     "READ_BYTES": 2,
     "TRAFFIC_BYTES": 2,
     "BACKLOG_BYTES_MAX": 4,
+    "RESERVE_COMMAND_BYTES_MAX": 6,
+    "RESERVE_BYTES": 8,
     "CONNECTIONS_BYTES_MAX": 16,
 }
 """The limits that a profile can shrink, as multiples of its ``small_input_bytes``."""

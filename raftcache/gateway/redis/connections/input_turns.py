@@ -8,6 +8,9 @@ nobody.
 
 The backlog only has to keep the cluster busy. A longer backlog would take memory, and its clients
 would time out during the execution of their commands.
+
+While memory is short (:mod:`.total_memory`), turns are only for one exempt connection, and for the
+commands that fit into a reserve.
 """
 
 import asyncio
@@ -15,7 +18,12 @@ from collections import OrderedDict
 from time import monotonic
 from typing import Final, Protocol
 
-from raftcache.gateway.redis.limits import BACKLOG_BYTES_MAX, BACKLOG_COMMANDS_MIN
+from raftcache.gateway.redis.limits import (
+    BACKLOG_BYTES_MAX,
+    BACKLOG_COMMANDS_MIN,
+    RESERVE_BYTES,
+    RESERVE_COMMAND_BYTES_MAX,
+)
 
 CHECK_SECONDS: Final = 0.005
 """How often the backlog is measured while connections wait."""
@@ -41,6 +49,10 @@ class Reader(Protocol):
         """The memory of the commands that have begun."""
 
     @property
+    def input_bytes(self) -> int:
+        """The memory of the commands that have not begun."""
+
+    @property
     def next_bytes(self) -> int:
         """How much it will read in its turn, as far as that is known."""
 
@@ -55,9 +67,10 @@ class InputTurns:
         self.waiting: OrderedDict[Reader, None] = OrderedDict()
         self.admitted: dict[Reader, object | None] = {}
         """The connections that receive or run large input, with what they ran at the last check."""
-        self.is_suspended = False
-        """Whether all connections together have too much memory, so that no turns are given out."""
+        self.is_short = False
+        """Whether all connections together have too much memory."""
         self._exempt: Reader | None = None
+        self._reserve_bytes = 0
         self._stuck: set[object] = set()
         """The running commands that were part of a standstill."""
         self._room_bytes = 0
@@ -68,15 +81,17 @@ class InputTurns:
 
     def request(self, reader: Reader) -> None:
         """Let a connection go on reading, or make it wait."""
-        if reader.has_turn and self.is_suspended and reader is not self._exempt:
-            reader.has_turn = False
-            self.waiting[reader] = None
-            self.waiting.move_to_end(reader, last=False)
-        elif not reader.has_turn:
+        if not reader.has_turn:
             self.waiting[reader] = None
             if self._room_bytes <= 0 and monotonic() >= self._checked_at + CHECK_SECONDS:
                 self._measure()
+            if self.is_short:
+                self._serve_from_reserve(reader)
             self._serve()
+        elif self.is_short and reader is not self._exempt and not self._fits_reserve(reader):
+            reader.has_turn = False
+            self.waiting[reader] = None
+            self.waiting.move_to_end(reader, last=False)
 
     def on_abandoned(self) -> None:
         """Pass on the turn of a client that has stopped waiting.
@@ -86,22 +101,35 @@ class InputTurns:
         that a patient client is not overtaken for ever.
         """
         self._newest_turns = min(self._newest_turns + 1, BACKLOG_COMMANDS_MIN, len(self.waiting))
-        if self.waiting and not self.is_suspended:
+        if self.waiting and not self.is_short:
             self._grant(next(iter(self.waiting)))
 
-    def suspend(self, exempt: Reader | None) -> None:
-        """Let only this connection read large input."""
-        self.is_suspended, self._exempt = True, exempt
+    def restrict(self, exempt: Reader | None, reserve_bytes: int) -> None:
+        """Give turns only to this connection, and to the commands that fit into this reserve."""
+        self.is_short, self._exempt, self._reserve_bytes = True, exempt, reserve_bytes
         if exempt is not None and exempt in self.waiting:
             self._grant(exempt)
+        self._measure()
+        for reader in list(self.waiting):
+            self._serve_from_reserve(reader)
 
     def resume(self) -> None:
-        """Give out turns again."""
-        self.is_suspended, self._exempt = False, None
+        """Give turns to all connections again."""
+        self.is_short, self._exempt = False, None
         self._serve()
 
+    def _fits_reserve(self, reader: Reader) -> bool:
+        """Return whether enough is left. Large commands can't take it all from smaller ones."""
+        share = (reader.input_bytes + reader.next_bytes) / RESERVE_COMMAND_BYTES_MAX
+        return share * RESERVE_BYTES <= self._reserve_bytes
+
+    def _serve_from_reserve(self, reader: Reader) -> None:
+        if self._room_bytes > 0 and self._fits_reserve(reader):
+            self._room_bytes -= _weight(reader.next_bytes)
+            self._grant(reader)
+
     def _serve(self) -> None:
-        if self.is_suspended:
+        if self.is_short:
             return
         while self.waiting and self._room_bytes > 0:
             order = reversed(self.waiting) if self._newest_turns else iter(self.waiting)

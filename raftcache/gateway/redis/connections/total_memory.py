@@ -2,9 +2,10 @@
 
 Above that limit, memory is *short*, and the gateway slows its clients down:
 
-- Only one connection reads large input: the one that has the most. Its command can therefore be
-  completed and free its memory, even if all other memory belongs to half-received commands.
-- The other connections read little at once, and begin no command while they have unsent replies.
+- Only one connection reads input of any size: the one that has the most. Its command can therefore
+  be completed and free its memory, even if all other memory belongs to half-received commands.
+- Commands of ordinary size use a reserve, so that they do not wait for stalled or slow clients.
+- Connections read little at once, and begin no command while they have unsent replies.
 - Clients that hold memory without doing their part are closed.
 
 Closing any other client would only make it send its command again.
@@ -22,6 +23,7 @@ from raftcache.gateway.redis.limits import (
     MIB,
     REMOVED_BYTES_MAX,
     REPLIES_BYTES_MAX,
+    RESERVE_BYTES,
     SILENT_COMMAND_SECONDS,
     SMALL_INPUT_BYTES,
 )
@@ -85,12 +87,12 @@ class TotalMemory:
         if excess > 0:
             excess -= self._drop_stalled(sizes, excess)
             self._limit_replies(sizes)
-        self._set_short(is_short=excess > 0)
+        self._set_excess(excess)
 
-    def _set_short(self, *, is_short: bool) -> None:
-        has_changed = is_short != self.turns.is_suspended
-        if is_short:
-            self.turns.suspend(self._next_to_complete())
+    def _set_excess(self, excess: int) -> None:
+        has_changed = (excess > 0) != self.turns.is_short
+        if excess > 0:
+            self.turns.restrict(self._next_to_complete(), self._reserve_left(excess))
             if self._timer is None:
                 self._timer = asyncio.get_running_loop().call_later(CHECK_SECONDS, self._on_timer)
         elif has_changed:
@@ -109,12 +111,28 @@ class TotalMemory:
         receiving = [each for each in self._connections if not (each.running or each.is_ending)]
         return max(receiving, key=attrgetter("input_bytes"), default=None)
 
+    def _reserve_left(self, excess: int) -> int:
+        """Return the part of the reserve that commands have not taken.
+
+        Replies take none of it. Neither does the largest command, which was exempt, or the input
+        that each connection can receive without a turn.
+        """
+        sizes = sorted(
+            each.input_bytes + each.running_bytes for each in {*self._connections, *self._closed}
+        )
+        largest = sizes.pop() if sizes else 0
+        without_turns = sum(min(size, 2 * SMALL_INPUT_BYTES) for size in sizes)
+        return RESERVE_BYTES - max(0, min(excess - largest, sum(sizes)) - without_turns)
+
     def _drop_stalled(self, sizes: dict[Connection, int], excess: int) -> int:
-        """Close the largest stalled connections until the excess is gone; return their memory."""
+        """Close stalled connections, and return their memory.
+
+        A client that reads no replies may be busy for a moment, so only the largest are closed.
+        """
         freed = 0
         reasons = {each: reason for each in sizes if sizes[each] and (reason := self._stall(each))}
         for connection in sorted(reasons, key=sizes.__getitem__, reverse=True):
-            if freed < excess:
+            if freed < excess or not connection.unsent_bytes:
                 freed += sizes.pop(connection)
                 self._drop(connection, f"{reasons[connection]}, {_beyond(CONNECTIONS_BYTES_MAX)}")
         return freed

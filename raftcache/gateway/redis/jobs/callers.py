@@ -67,6 +67,8 @@ class Caller:
         self.departure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.has_given_up = False
         """Whether the client has stopped waiting for replies, and may write on a new connection."""
+        self.has_timed_out = False
+        """Whether the client has left while its command waited for a turn to be read."""
         self.sent_at = 0.0
         """When the client's latest input arrived."""
         self.worker = WorkerState()

@@ -149,9 +149,9 @@ class Parser:
         return size
 
     @property
-    def announced_bytes(self) -> int:
-        """The length of the argument that is being received; 0 if there is none."""
-        return max(0, self._length)
+    def missing_bytes(self) -> int:
+        """How much is missing of the argument that is being received; 0 if there is none."""
+        return max(0, self._length - self._chunk_bytes - len(self._data) + self._position)
 
     @property
     def has_input(self) -> bool:

@@ -1,12 +1,15 @@
 """Large commands wait outside the gateway while it has a backlog, and all are served in turn."""
 
+import gc
 from concurrent.futures import ThreadPoolExecutor
 from socket import SHUT_WR
 
 import pytest
 
+from raftcache.errors import RequestError
 from raftcache.gateway.redis.connections import input_turns
 from raftcache.gateway.redis.limits import BACKLOG_COMMANDS_MIN, SMALL_INPUT_BYTES
+from tests.support.fake_node import refusal
 from tests.support.lua import needs_lua
 from tests.support.redis_backlog import (
     LARGE,
@@ -85,12 +88,12 @@ def test_small_commands_pass_a_backlog(cluster, monkeypatch, database):
     assert wire.ask("EXISTS", "small") == b":1\r\n"
 
 
-def order_of_turns(cluster, monkeypatch, *, abandoned):
+def order_of_turns(cluster, monkeypatch, *, abandoned, database=0):
     """Let four clients wait, of which the first few give up; return the order of the writes."""
     fill_backlog(cluster, monkeypatch)
     grants, grant = [], input_turns.InputTurns._grant
     wires = [
-        send_and_wait(cluster, cluster.connect(), command("SET", number, LARGE))
+        send_and_wait(cluster, cluster.connect(database), command("SET", number, LARGE))
         for number in range(4)
     ]
     ports = [wire.socket.getsockname()[1] for wire in wires]
@@ -111,10 +114,15 @@ def test_turns_are_given_in_the_order_of_arrival(cluster, monkeypatch):
     assert order_of_turns(cluster, monkeypatch, abandoned=0) == ([0, 1, 2, 3], [OK] * 4)
 
 
-def test_the_command_of_a_client_that_has_left_is_not_executed(cluster, monkeypatch):
-    _, replies = order_of_turns(cluster, monkeypatch, abandoned=1)
+@pytest.mark.parametrize(
+    ("database", "reason"), [(0, b"client closed"), (JOBS, b"client has left")]
+)
+def test_the_command_of_a_client_that_has_left_is_not_executed(
+    cluster, monkeypatch, database, reason
+):
+    _, replies = order_of_turns(cluster, monkeypatch, abandoned=1, database=database)
 
-    assert replies[0].startswith(b"-ERR the command was not executed, because its client closed")
+    assert b"because its " + reason in replies[0]
     assert sorted(cluster.names) == ["1", "2", "3", "page"]
 
 
@@ -178,6 +186,45 @@ def test_no_deadline_passes_while_the_cluster_answers_a_backlog(cluster, databas
         cluster.advance(COMMAND_SECONDS / 3)
         pending.remove(f"page{number}")  # The gateway's next retry arrives.
         assert wire.read() == OK
+
+
+@needs_lua
+def test_no_deadline_passes_while_a_backlog_of_scripts_is_committed(cluster):
+    """The scripts share a key, and each waits for the batch before it."""
+    script, wires = "return redis.call('SET', KEYS[1], ARGV[1])", []
+    pending = {f"value{number}" for number in range(4)}
+    cluster.delay(lambda request: any(value in repr(request) for value in list(pending)))
+    for number in range(4):
+        wires.append(cluster.connect())
+        # A transaction with `WATCH` shares no commit.
+        wires[-1].ask_all(
+            [("WATCH", "other"), ("MULTI",), ("EVAL", script, 1, "k", f"value{number}")]
+        )
+        wires[-1].send(command("EXEC"))
+        wait_until(lambda: count_running(cluster) == len(wires), "the script is queued")
+
+    for number, wire in enumerate(wires):
+        cluster.advance(COMMAND_SECONDS / 3)
+        pending.remove(f"value{number}")
+        assert wire.read().endswith(OK)
+
+
+def test_the_retries_of_a_waiting_write_keep_no_frames(cluster):
+    """These frames have copies of the request, and the collector does not know their size."""
+    full = refusal("over_quota", "no", has_job_reserve=True)
+    wire = cluster.connect(JOBS)
+    wire.ask("LPOP", "none")
+    cluster.answer(mentions("k"), full)
+    gc.collect()
+    gc.disable()
+    try:
+        wire.send(command(*SET))
+        wait_until(lambda: len(cluster.writes) > 6, "the write is retried")
+        errors = [each for each in gc.get_objects() if isinstance(each, RequestError)]
+    finally:
+        gc.enable()
+
+    assert sum(error.__traceback__ is not None for error in errors) <= 2
 
 
 def test_a_queued_write_of_a_client_that_has_left_is_dropped(cluster):

@@ -2,13 +2,14 @@
 
 import contextlib
 import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from raftcache.common.system.tcp_keepalive import reset_on_close
-from raftcache.gateway.redis.connections import total_memory
-from raftcache.gateway.redis.limits import MIB, SILENT_COMMAND_SECONDS
+from raftcache.gateway.redis.connections import input_turns, total_memory
+from raftcache.gateway.redis.limits import MIB, RESERVE_BYTES, SILENT_COMMAND_SECONDS
 from tests.support.redis_backlog import (
     LARGE,
     count_running,
@@ -16,7 +17,7 @@ from tests.support.redis_backlog import (
     send_and_wait,
     server_of,
 )
-from tests.support.redis_cluster import OK, mentions, read
+from tests.support.redis_cluster import JOBS, OK, mentions, read
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
 
@@ -34,6 +35,12 @@ HALVES = {
 def _small_limit(monkeypatch):
     monkeypatch.setattr(total_memory, "CONNECTIONS_BYTES_MAX", LIMIT)
     monkeypatch.setattr(total_memory, "TRAFFIC_BYTES", 1)
+    set_reserve(monkeypatch, 0)
+
+
+def set_reserve(monkeypatch, size_bytes):
+    monkeypatch.setattr(total_memory, "RESERVE_BYTES", size_bytes)
+    monkeypatch.setattr(input_turns, "RESERVE_BYTES", size_bytes or 1)
 
 
 def metric(cluster, name):
@@ -108,6 +115,34 @@ def test_below_the_limit_a_client_may_be_silent_for_any_time(cluster, monkeypatc
     assert cluster.wire.ask("SET", "k", LARGE) == OK
     silent.send(rest)
     assert read(silent, count)[-1].endswith(OK)
+
+
+@pytest.mark.parametrize("kind", HALVES)
+def test_ordinary_commands_do_not_wait_for_silent_clients(cluster, monkeypatch, kind):
+    set_reserve(monkeypatch, RESERVE_BYTES)
+    send_half(cluster, HALVES[kind][0])
+
+    assert [cluster.wire.ask("SET", "k", VALUE) for _ in range(5)] == [OK] * 5
+    assert metric(cluster, "dropped_connections") == 0
+
+
+def test_smaller_commands_pass_the_waiting_writes_that_have_filled_the_reserve(
+    cluster, monkeypatch
+):
+    set_reserve(monkeypatch, 4 * MIB)
+    cluster.delay(mentions("result"))
+    workers = []
+    while not count_waiting(cluster):
+        workers.append(cluster.connect(JOBS))
+        sending = threading.Thread(target=workers[-1].send, args=[command("SET", "result", VALUE)])
+        sending.start()
+        wait_until(lambda: count_running(cluster) + count_waiting(cluster) == len(workers), "read")
+        cluster.advance(1)
+
+    assert metric(cluster, "held_bytes") < LIMIT + 4 * MIB + len(VALUE)
+    assert cluster.wire.ask("SET", "k", LARGE) == OK
+    cluster.recover()
+    assert [wire.read() for wire in workers] == [OK] * len(workers)
 
 
 def request_unread_replies(cluster, count):
