@@ -37,7 +37,7 @@ def test_memory_and_disk_space_of_a_node() -> None:
         assert f"{disk_bytes(spec) // MIB:,} MiB" in page
         assert f"{memory_bytes(spec, clients=0) // MIB:,} MiB" in page
         assert f"{node_need(spec) // MIB:,} MiB" in page
-    assert f"add {(cluster_need(SHIPPED) - 3 * node_need(SHIPPED)) // MIB} MiB" in page
+    assert f"plus {(cluster_need(SHIPPED) - 3 * node_need(SHIPPED)) // MIB} MiB" in page
 
 
 @pytest.mark.parametrize("gib", [1, 2, 4])
