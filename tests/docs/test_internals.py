@@ -10,10 +10,13 @@ from pathlib import Path
 import pytest
 
 from raftcache import Client, raft
+from raftcache.gateway.redis.blocking import unacknowledged
+from raftcache.operations import HELD_PREFIX
 from tests.support.fake_node import FakeNode, leader_at
 from tests.support.paths import ROOT
+from tests.support.redis_cluster import JOBS, Cluster, run
 from tests.support.simulated_nodes import ready
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 CHAPTERS = [
     ROOT / f"docs/internals/{name}.md"
@@ -85,13 +88,14 @@ def traced_calls() -> Iterator[list[tuple[str, str]]]:
         threading.setprofile(None)
 
 
-def calls_of_a_set() -> list[tuple[str, str]]:
+def calls_of_a_set(*, loses_leader: bool = False) -> list[tuple[str, str]]:
     """Trace a ``set`` of a real client, whose requests are relayed to simulated nodes."""
-    cluster, leader, _ = ready()
+    cluster, leader, followers = ready()
+    asked = followers[0] if loses_leader else leader
 
     def relay(node, request):
         fields = {name: value for name, value in request.items() if name != "id"}
-        return cluster.ask(leader, **fields) | {"id": request["id"]} | leader_at(node.endpoint)
+        return cluster.ask(asked, **fields) | {"id": request["id"]} | leader_at(node.endpoint)
 
     with (
         traced_calls() as calls,
@@ -100,16 +104,44 @@ def calls_of_a_set() -> list[tuple[str, str]]:
     ):
         cache.session()
         cluster.elect()  # Let the followers catch up, so that the trace has only one entry.
+        if loses_leader:
+            cluster.kill(leader, power=True)
         calls.clear()
         cache.set("greeting", "hello")
         return calls.copy()
 
 
-def test_a_set_calls_the_functions_of_the_overview_in_their_order() -> None:
+def calls_of_a_job() -> list[tuple[str, str]]:
+    """Trace a job from its producer to the acknowledgement of its pop."""
+    with pytest.MonkeyPatch.context() as patch, traced_calls() as calls, Cluster() as cluster:
+        patch.setattr(unacknowledged, "KEEP_SECONDS", 10_000)
+        producer, worker, recorder = (cluster.connect(JOBS) for _ in range(3))
+        calls.clear()
+        run(producer, "RPUSH jobs 1")
+        run(worker, "BLPOP jobs 0")
+        wait_until(lambda: any(name == "KeptPops.keep" for name, _ in calls), "the pop is kept")
+        run(recorder, "HSET taken job 1")
+        worker.close()
+        wait_until(
+            lambda: not any(key.startswith(HELD_PREFIX) for key in cluster.store.values),
+            "the pop is acknowledged",
+        )
+        return calls.copy()
+
+
+TRACES = {
+    "write": calls_of_a_set,
+    "failover": lambda: calls_of_a_set(loses_leader=True),
+    "job": calls_of_a_job,
+}
+
+
+@pytest.mark.parametrize("subject", TRACES)
+def test_the_functions_of_the_overview_are_called_in_their_order(subject: str) -> None:
     overview = (ROOT / "docs/internals/overview.md").read_text(encoding="utf-8")
-    section = overview.partition("## A write from end to end")[2].partition("\n## ")[0]
+    section = overview.partition(f"## A {subject} from end to end")[2].partition("\n## ")[0]
     steps = re.findall(r"^\| `(.+?)` \| `(.+?)` \|", section, re.MULTILINE)
-    later_calls = iter(calls_of_a_set())
+    later_calls = iter(TRACES[subject]())
 
     assert 0 < len(steps) == section.count("\n| `")
     for name, file in steps:
