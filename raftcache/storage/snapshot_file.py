@@ -365,7 +365,7 @@ def explained(verb: str, path: str) -> Iterator[None]:
 
 @contextlib.contextmanager
 def naming_damage(path: str) -> Iterator[None]:
-    """Report slices that do not fit together as damage of their file."""
+    """Turn the store's error about an inconsistent snapshot into an error that names the file."""
     try:
         yield
     except CorruptSnapshot as error:

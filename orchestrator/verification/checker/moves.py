@@ -51,11 +51,11 @@ class Move(msgspec.Struct, frozen=True, eq=False):
 
 
 class OptionalMove(msgspec.Struct, frozen=True, eq=False):
-    """Equal operations that may have taken effect."""
+    """Interchangeable operations with unknown outcomes. The search may use each once, or never."""
 
     step: ModelStep
     calls_ns: tuple[int, ...]
-    """In ascending order."""
+    """When each of the operations was called, in ascending order."""
     once: bool = False
     """Whether the move removes a value that exists only once, so that it needs no counter."""
 

@@ -123,7 +123,7 @@ class SessionSnapshot:
         return CACHED_REPLY_BYTES + digest_bytes + len(recorded.reply) - self._cut
 
     def _look_ahead(self) -> None:
-        """Copy the next session. It may change after that."""
+        """Copy the next session and its replies, so that later commands can't change its rows."""
         if self._present is not None or self._position == len(self._ids):
             return
         session_id = self._ids[self._position]
