@@ -5,7 +5,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from orchestrator.admin.faults import DiskFault, FaultList, LinkFault, ProcessFault
+from orchestrator.admin.faults import SCRIPT_OWNER, DiskFault, FaultList, LinkFault, ProcessFault
 from orchestrator.admin.links import LinkState, cuts_around, describe_faults, rules_for
 from orchestrator.admin.selectors import Candidates
 from raftcache.monitoring.health.links import cuts_between
@@ -192,6 +192,17 @@ def test_disk_has_the_last_command_and_all_steps():
     assert faults.healed(["n1"], "play-").disk_rules()["n1"] == DiskRule(full=True)
     assert faults.with_nodes(["n2", "n3"]).disk_rules().keys() == {"n2"}
     assert not faults.healed(faults.nodes)
+
+
+@pytest.mark.parametrize(
+    ("fault_id", "is_timed"), [("", False), ("a1b2", True), (f"{SCRIPT_OWNER}a1b2", False)]
+)
+def test_faults_of_links_and_disks_are_timed_if_a_command_will_end_them(fault_id, is_timed):
+    link = LinkFault(action="link", pairs=frozenset({("n1", "n2")}), id=fault_id)
+    disk = DiskFault(rule=DiskRule(full=True), names=("n1",), id=fault_id)
+
+    assert NO_FAULTS.with_link_fault(link).has_timed_faults == is_timed
+    assert NO_FAULTS.with_disk_fault(disk).has_timed_faults == is_timed
 
 
 def test_combined_delays_of_a_disk_stay_within_the_limit_that_nodes_accept():

@@ -10,11 +10,12 @@ from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import moved_state, new_state, save
 from orchestrator.hosting.lifecycle import move
 from orchestrator.hosting.lifecycle.new_cluster import bootstrap_nodes
-from orchestrator.hosting.lifecycle.planning import observation
-from orchestrator.hosting.lifecycle.planning.inputs import Request
+from orchestrator.hosting.lifecycle.planning import observation, processes
+from orchestrator.hosting.lifecycle.planning.inputs import Observed, Request
 from orchestrator.verification.simulation.world.host import CLUSTER_ID
 from raftcache.storage.files import OsFiles
 from tests.support.damaged_folders import files_of
+from tests.support.views import answering, view_of
 
 SPEC = Spec(nodes=3, base_port=7400, segment_bytes=256 * 1024)
 
@@ -40,6 +41,23 @@ def test_a_move_needs_two_segments_and_a_snapshot_for_every_node(paths, monkeypa
 
     with pytest.raises(BadConfiguration, match="more free space"):
         move.move_cluster(paths, old, moved_state(old, old.host, 7600), SPEC, print)
+
+
+@pytest.mark.parametrize(
+    ("snapshot_index", "history_bytes"),
+    [(0, 5_000), (7, SPEC.history_bytes)],
+    ids=["as long as the log", "up to its limit"],
+)
+def test_the_space_for_a_move_includes_the_history(snapshot_index, history_bytes):
+    sizes = {"bytes": 1_000, "wal_bytes": 5_000}
+    nodes = [
+        answering(f"n{n}", "n1", sizes=sizes, snapshot_index=snapshot_index) for n in (1, 2, 3)
+    ]
+
+    needed = processes._move_bytes(SPEC, Observed(), view_of(*nodes))
+
+    # The move's snapshot; and for each node its own snapshot, a copy and two segments.
+    assert needed == 7 * (1_000 + history_bytes) + 6 * SPEC.segment_bytes
 
 
 def test_a_copy_must_not_lack_half_of_its_folders(paths):
