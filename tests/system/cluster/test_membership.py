@@ -68,10 +68,18 @@ def settle(shell: Shell) -> str:
 
 
 @pytest.fixture(scope="module")
-def shell(tmp_path_factory):
+def shared(tmp_path_factory):
     # Slower elections: a busy host must not hold one in the middle of a write.
     with cluster_in(tmp_path_factory.mktemp("members"), YAML, "--slow", "3") as shell:
         yield shell
+
+
+@pytest.fixture
+def shell(shared):
+    """The shared cluster, which gets its three nodes back after the test."""
+    yield shared
+    if len(shared.remembered()["nodes"]) != 3:
+        shared.document("scale", "3")
 
 
 @pytest.mark.feature("membership")
@@ -178,14 +186,9 @@ def test_a_command_that_is_killed_midway_is_finished_by_the_next(shell: Shell) -
     assert shell("wait", "--for", "ready")[2] == ""
 
 
-def ensure_four_nodes(shell):
-    if len(shell.remembered()["nodes"]) == 3:
-        shell.document("add")
-
-
 def test_membership_survives_down_and_up(shell: Shell) -> None:
     assert shell("set", "kept", "value")[0] == 0
-    ensure_four_nodes(shell)
+    shell.document("add")
     assert shell("down")[0] == 0
 
     code, out, err = shell("up")
@@ -207,7 +210,7 @@ def test_a_removal_that_dies_is_settled_by_the_next(shell: Shell, before: str) -
     def die(*_arguments) -> None:
         raise Died
 
-    ensure_four_nodes(shell)
+    shell.document("add")
     cluster = Cluster.at(shell.folder / "cluster.yaml")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(MembershipEffects, before, die)

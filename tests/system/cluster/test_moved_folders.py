@@ -18,8 +18,9 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.processes
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def shell(tmp_path_factory):
+    """Each test has its own cluster, because it leaves links, copies and restarted nodes."""
     yaml = "base_port: auto\nstorage: {segment: 64KiB}\n"
     with cluster_in(tmp_path_factory.mktemp("moved"), yaml) as shell:
         yield shell
