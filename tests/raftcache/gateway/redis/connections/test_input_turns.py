@@ -31,16 +31,13 @@ from tests.support.redis_cluster import (
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
 
+SET_SCRIPT = "return redis.call('SET', KEYS[1], ARGV[1])"
 SET = ("SET", "k", LARGE)
 INPUTS = [
     pytest.param([SET], id="command"),
     pytest.param([("MSET", *["k", bytes(100)] * 999, "k", LARGE[:999])], id="many arguments"),
     pytest.param([("MULTI",), SET, ("EXEC",)], id="transaction"),
-    pytest.param(
-        [("EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", 1, "k", LARGE)],
-        id="script",
-        marks=needs_lua,
-    ),
+    pytest.param([("EVAL", SET_SCRIPT, 1, "k", LARGE)], id="script", marks=needs_lua),
 ]
 
 
@@ -88,12 +85,12 @@ def test_small_commands_pass_a_backlog(cluster, monkeypatch, database):
     assert wire.ask("EXISTS", "small") == b":1\r\n"
 
 
-def order_of_turns(cluster, monkeypatch, *, abandoned, database=0):
+def order_of_turns(cluster, monkeypatch, *, abandoned):
     """Let four clients wait, of which the first few give up; return the order of the writes."""
     fill_backlog(cluster, monkeypatch)
     grants, grant = [], input_turns.InputTurns._grant
     wires = [
-        send_and_wait(cluster, cluster.connect(database), command("SET", number, LARGE))
+        send_and_wait(cluster, cluster.connect(), command("SET", number, LARGE))
         for number in range(4)
     ]
     ports = [wire.socket.getsockname()[1] for wire in wires]
@@ -114,16 +111,43 @@ def test_turns_are_given_in_the_order_of_arrival(cluster, monkeypatch):
     assert order_of_turns(cluster, monkeypatch, abandoned=0) == ([0, 1, 2, 3], [OK] * 4)
 
 
-@pytest.mark.parametrize(
-    ("database", "reason"), [(0, b"client closed"), (JOBS, b"client has left")]
-)
-def test_the_command_of_a_client_that_has_left_is_not_executed(
-    cluster, monkeypatch, database, reason
-):
-    _, replies = order_of_turns(cluster, monkeypatch, abandoned=1, database=database)
+def test_the_command_of_a_client_that_has_left_is_not_executed(cluster, monkeypatch):
+    _, replies = order_of_turns(cluster, monkeypatch, abandoned=1)
 
-    assert b"because its " + reason in replies[0]
+    assert replies[0].startswith(b"-ERR the command was not executed, because its client closed")
     assert sorted(cluster.names) == ["1", "2", "3", "page"]
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize(
+    "later",
+    [
+        pytest.param([("DEL", "source")], id="write"),
+        pytest.param([("MULTI",), ("DEL", "source"), ("EXEC",)], id="transaction"),
+        pytest.param([("DEL", "source", *range(1_500))], id="large command"),
+        pytest.param([("SELECT", 1), ("SET", "sent", 1)], id="other database"),
+        pytest.param(
+            [("EVAL", "return redis.call('DEL', KEYS[1])", 1, "source")],
+            id="script",
+            marks=needs_lua,
+        ),
+    ],
+)
+def test_nothing_behind_the_dropped_command_of_a_client_is_executed(
+    cluster, monkeypatch, database, later
+):
+    cluster.connect(database).ask("SET", "source", "job")
+    fill_backlog(cluster, monkeypatch)
+    pipeline = b"".join(command(*each) for each in [("RPUSH", "copy", LARGE), *later])
+    wire = send_and_wait(cluster, cluster.connect(database), pipeline)
+    cluster.advance(1)
+    wire.socket.shutdown(SHUT_WR)
+
+    cluster.recover()
+
+    replies = b"".join(iter(lambda: wire.socket.recv(65_536), b""))
+    assert b"the cluster" not in replies
+    assert sorted(cluster.names) == ["page", "source"]
 
 
 class Reader:
@@ -191,14 +215,14 @@ def test_no_deadline_passes_while_the_cluster_answers_a_backlog(cluster, databas
 @needs_lua
 def test_no_deadline_passes_while_a_backlog_of_scripts_is_committed(cluster):
     """The scripts share a key, and each waits for the batch before it."""
-    script, wires = "return redis.call('SET', KEYS[1], ARGV[1])", []
+    wires = []
     pending = {f"value{number}" for number in range(4)}
     cluster.delay(lambda request: any(value in repr(request) for value in list(pending)))
     for number in range(4):
         wires.append(cluster.connect())
         # A transaction with `WATCH` shares no commit.
         wires[-1].ask_all(
-            [("WATCH", "other"), ("MULTI",), ("EVAL", script, 1, "k", f"value{number}")]
+            [("WATCH", "other"), ("MULTI",), ("EVAL", SET_SCRIPT, 1, "k", f"value{number}")]
         )
         wires[-1].send(command("EXEC"))
         wait_until(lambda: count_running(cluster) == len(wires), "the script is queued")
@@ -220,6 +244,26 @@ def test_the_retries_of_a_waiting_write_keep_no_frames(cluster):
     try:
         wire.send(command(*SET))
         wait_until(lambda: len(cluster.writes) > 6, "the write is retried")
+        errors = [each for each in gc.get_objects() if isinstance(each, RequestError)]
+    finally:
+        gc.enable()
+
+    assert sum(error.__traceback__ is not None for error in errors) <= 2
+
+
+@pytest.mark.parametrize(
+    "write",
+    [SET, pytest.param(("EVAL", SET_SCRIPT, 1, "k", LARGE), marks=needs_lua)],
+    ids=["write", "script"],
+)
+@pytest.mark.parametrize("error", ["over_quota", "no_space"])
+def test_a_refused_write_of_a_producer_keeps_no_frames(cluster, write, error):
+    wire = cluster.connect(JOBS)
+    cluster.answer(mentions("k"), refusal(error, "no", has_job_reserve=True))
+    gc.collect()
+    gc.disable()
+    try:
+        assert all(wire.ask(*write).startswith(b"-") for _ in range(6))
         errors = [each for each in gc.get_objects() if isinstance(each, RequestError)]
     finally:
         gc.enable()
