@@ -27,5 +27,5 @@ def test_redis_callers_are_measured_with_and_without_a_timeout(tmp_path):
     run_benchmark("overload", *quick, "--only", "redis", "--out", tmp_path)
 
     results = json.loads((tmp_path / "overload.json").read_bytes())
-    assert [row["work"]["value_bytes"] for row in results] == [100, 100_000] * 2
+    assert [row["work"]["value_bytes"] for row in results] == [100, 100, 100_000, 100_000]
     assert all(row["samples"][0]["per_second"] > 0 for row in results)

@@ -29,7 +29,11 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "acknowledges an element whose reply is still buffered below TLS",
         "an element that no client has got is requeued",
-        Edit("raftcache.gateway.transports:unsent_bytes", "below_tls.get_write_buffer_size()", "0"),
+        Edit(
+            "raftcache.gateway.transports:buffered_output_bytes",
+            "below_tls.get_write_buffer_size()",
+            "0",
+        ),
     ),
     bug(
         "retries a blocking move with an unknown outcome",

@@ -202,8 +202,12 @@ def full_disk() -> tuple[SimulatedCluster, str, list[str]]:
         assert number < 50, "a segment is soon full"
         cluster.ask(cluster.leader() or leader, "delete", key=b"x" * 500)
     # The leadership may have moved to the node whose disk filled last.
-    leader = cluster.elect()
-    return cluster, leader, [name for name in cluster.names if name != leader]
+    # The followers may have had no room for its last entries. The first has applied the most.
+    cluster.run_ms(1_000)
+    leader = cluster.leader()
+    followers = [name for name in cluster.names if name != leader]
+    followers.sort(key=lambda name: -cluster.process(name).server.store.last_applied)
+    return cluster, leader, followers
 
 
 def test_leader_with_a_full_disk_refuses_writes_and_serves_reads() -> None:

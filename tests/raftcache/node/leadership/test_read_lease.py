@@ -19,8 +19,8 @@ def started(mode="always", clock_ids=(1, 2, 3), **fields) -> tuple[SimulatedClus
     cluster = SimulatedCluster(1, profile)
     for host, clock_id in zip(cluster.hosts.values(), clock_ids, strict=True):
         host.clock_id = clock_id
-    leader = cluster.up().elect()
-    assert cluster.ask(leader, "leader_transfer", admin=True, to="n1")["ok"]
+    if (leader := cluster.up().elect()) != "n1":
+        assert cluster.ask(leader, "leader_transfer", admin=True, to="n1")["ok"]
     assert cluster.ask(cluster.elect(), "set", key="a", value="old")["ok"]
     return cluster, cluster.elect()
 

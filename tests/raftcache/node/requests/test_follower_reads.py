@@ -33,6 +33,8 @@ def test_follower_serves_linearizable_reads() -> None:
 def test_follower_read_waits_until_the_read_index_is_applied(monkeypatch) -> None:
     monkeypatch.setattr(read_queue, "APPLY_WAIT_MS", 1_000)
     cluster, leader, (follower, _) = elected()
+    cluster.ask(leader, "set", key=b"a", value=b"0")
+    cluster.run_until(cluster.is_settled)  # The follower will lack only one entry.
     lose(
         cluster,
         lambda _source, target, frame: (
@@ -65,6 +67,7 @@ def test_concurrent_follower_reads_share_read_index_requests() -> None:
 def test_read_index_response_of_a_deposed_leader_is_ignored() -> None:
     cluster, leader, (follower, other) = elected()
     cluster.ask(leader, "set", key=b"a", value=b"old")
+    cluster.run_until(cluster.is_settled)  # Otherwise the log of `other` could be too short to win.
     copies = keep_copies(
         cluster,
         lambda source, target, frame: (

@@ -131,7 +131,8 @@ def test_leader_keeps_a_bounded_log_for_a_follower_that_is_down() -> None:
     writer.write(100)
 
     held_bytes = writer.sizing.log_bytes // 2
-    assert held_bytes // 2 < writer.memory_peak <= held_bytes + 16 * len(VALUE)
+    tick_bytes = 24 * len(VALUE)  # The log is cut once per tick, in which up to six rounds fit.
+    assert held_bytes // 2 < writer.memory_peak <= held_bytes + tick_bytes
 
 
 def filled(nodes=3):

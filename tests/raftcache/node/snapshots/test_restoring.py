@@ -1,6 +1,7 @@
 """A follower refuses local reads while it restores a snapshot."""
 
 from collections.abc import Iterator
+from contextlib import contextmanager
 
 import pytest
 from msgspec.structs import replace
@@ -26,6 +27,21 @@ def restoring() -> Iterator[tuple[SimulatedCluster, str, str]]:
     assert len(set(cluster.digests().values())) == 1
 
 
+@pytest.fixture
+def still_restoring(restoring) -> Iterator[tuple[SimulatedCluster, str, str]]:
+    """Like ``restoring``, but the restore makes no progress until the test has ended."""
+    with paused_restore():
+        yield restoring
+
+
+@contextmanager
+def paused_restore() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(install._Restoring, "step", lambda *_: None)
+        patch.setattr(install._Restoring, "has_slices", False)
+        yield
+
+
 def is_restoring(cluster: SimulatedCluster, name: str) -> bool:
     keeper = cluster.process(name).server.snapshots
     return keeper is not None and keeper.is_restoring
@@ -45,15 +61,13 @@ def test_old_state_is_freed_before_a_snapshot_is_restored(
 
 
 def test_entries_after_a_snapshot_are_applied_only_when_it_is_restored(
-    restoring: tuple[SimulatedCluster, str, str], monkeypatch
+    restoring: tuple[SimulatedCluster, str, str],
 ) -> None:
     """Figure 13, rule 8."""
     cluster, leader, behind = restoring
     store = cluster.process(behind).server.store
 
-    with monkeypatch.context() as slow:
-        slow.setattr(install._Restoring, "step", lambda *_: None)
-        slow.setattr(install._Restoring, "has_slices", False)
+    with paused_restore():
         cluster.ask(leader, "set", key=b"later", value=b"")
         written = commit_index(cluster, leader)
         cluster.run_until(lambda: commit_index(cluster, behind) >= written)
@@ -82,9 +96,9 @@ def test_entries_after_an_installed_snapshot_survive_a_loss_of_power(
 
 
 def test_local_read_is_refused_during_a_snapshot_restore(
-    restoring: tuple[SimulatedCluster, str, str],
+    still_restoring: tuple[SimulatedCluster, str, str],
 ) -> None:
-    cluster, leader, behind = restoring
+    cluster, leader, behind = still_restoring
     server = cluster.process(behind).server
     call = cluster.request(behind, "get", key=b"key-1", read="local")
     cluster.run_until(lambda: call.done)
@@ -98,9 +112,9 @@ def test_local_read_is_refused_during_a_snapshot_restore(
 
 
 def test_reported_revision_does_not_decrease_during_a_snapshot_restore(
-    restoring: tuple[SimulatedCluster, str, str],
+    still_restoring: tuple[SimulatedCluster, str, str],
 ) -> None:
-    cluster, _, behind = restoring
+    cluster, _, behind = still_restoring
 
     told = cluster.ask(behind, "status")
 
@@ -110,9 +124,9 @@ def test_reported_revision_does_not_decrease_during_a_snapshot_restore(
 
 @pytest.mark.parametrize("fields", [{}, {"at": 0}])
 def test_hash_is_refused_during_a_snapshot_restore(
-    restoring: tuple[SimulatedCluster, str, str], fields: dict[str, int]
+    still_restoring: tuple[SimulatedCluster, str, str], fields: dict[str, int]
 ) -> None:
-    cluster, _, behind = restoring
+    cluster, _, behind = still_restoring
 
     told = cluster.ask(behind, "hash", **fields)
 

@@ -215,17 +215,15 @@ def test_no_deadline_passes_while_the_cluster_answers_a_backlog(cluster, databas
 @needs_lua
 def test_no_deadline_passes_while_a_backlog_of_scripts_is_committed(cluster):
     """The scripts share a key, and each waits for the batch before it."""
-    wires = []
+    wires = [cluster.connect() for _ in range(4)]
+    for number, wire in enumerate(wires):
+        script = ("EVAL", SET_SCRIPT, 1, "k", f"value{number}")
+        wire.ask_all([("WATCH", "other"), ("MULTI",), script])  # With `WATCH`, it shares no commit.
     pending = {f"value{number}" for number in range(4)}
     cluster.delay(lambda request: any(value in repr(request) for value in list(pending)))
-    for number in range(4):
-        wires.append(cluster.connect())
-        # A transaction with `WATCH` shares no commit.
-        wires[-1].ask_all(
-            [("WATCH", "other"), ("MULTI",), ("EVAL", SET_SCRIPT, 1, "k", f"value{number}")]
-        )
-        wires[-1].send(command("EXEC"))
-        wait_until(lambda: count_running(cluster) == len(wires), "the script is queued")
+    for count, wire in enumerate(wires, 1):
+        wire.send(command("EXEC"))
+        wait_until(lambda count=count: count_running(cluster) == count, "the script is queued")
 
     for number, wire in enumerate(wires):
         cluster.advance(COMMAND_SECONDS / 3)
