@@ -9,6 +9,7 @@ import pytest
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.connections import input_turns
 from raftcache.gateway.redis.limits import BACKLOG_COMMANDS_MIN, SMALL_INPUT_BYTES
+from raftcache.gateway.redis.scripts.group_runs import GroupRun
 from tests.support.fake_node import refusal
 from tests.support.lua import needs_lua
 from tests.support.redis_backlog import (
@@ -229,6 +230,24 @@ def test_no_deadline_passes_while_a_backlog_of_scripts_is_committed(cluster):
         cluster.advance(COMMAND_SECONDS / 3)
         pending.remove(f"value{number}")
         assert wire.read().endswith(OK)
+
+
+@needs_lua
+def test_few_scripts_with_large_arguments_run_together(cluster, monkeypatch):
+    """Each run of a group copies all its arguments, also if the commit is then refused."""
+    sizes, run = [], GroupRun.run
+    monkeypatch.setattr(GroupRun, "run", lambda *own: sizes.append(len(own[0]._group)) or run(*own))
+    wires = [cluster.connect() for _ in range(30)]
+    cluster.delay(is_write)
+    for wire in wires:
+        wire.send(command("EVAL", SET_SCRIPT, 1, "k", LARGE))
+        cluster.await_delayed()
+    wait_until(lambda: count_running(cluster) == len(wires), "the scripts are queued")
+
+    cluster.recover()
+
+    assert [wire.read() for wire in wires] == [OK] * len(wires)
+    assert 1 < max(sizes) <= 10
 
 
 def test_the_retries_of_a_waiting_write_keep_no_frames(cluster):
