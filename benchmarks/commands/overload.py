@@ -88,7 +88,9 @@ def _overload_gateway(given: argparse.Namespace) -> dict[str, dict[str, Result]]
     groups: dict[str, dict[str, Result]] = {}
     seconds = given.redis_seconds
     sizes, counts = (map(int, text.split(",")) for text in (given.value_bytes, given.redis_callers))
-    with Gateway("gateway", "fsync") as cluster:
+    cluster = Gateway("gateway", "fsync")
+    cluster.settings = "limits: {clients: 10000}\n"  # As shipped. A temporary cluster has fewer.
+    with cluster:
         gateway = cluster.gateway_processes()[0].pid
         for size, callers, client in product(sizes, counts, REDIS_DRIVERS):
             work = Work("set", callers, seconds, seconds / 2, value_bytes=size)

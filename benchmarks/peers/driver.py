@@ -308,6 +308,9 @@ def redis_default(target: str, work: Work) -> Sample:
 def _write_with_redis_py(target: str, work: Work, **options: object) -> Sample:
     module = import_module("redis")
     cache = module.Redis("127.0.0.1", int(target), max_connections=work.callers, **options)
+    connections = cache.connection_pool  # Opening 1,000 takes longer than the warm-up.
+    for connection in [connections.get_connection() for _ in range(work.callers)]:
+        connections.release(connection)
     value, meter, lock, errors = os.urandom(work.value_bytes), Meter(work), threading.Lock(), []
 
     def call(number: int) -> None:
