@@ -2,9 +2,9 @@
 
 A connection needs a *turn* to read on when it has ``SMALL_INPUT_BYTES`` of commands that have not
 begun. Without a turn, its socket is not read, and TCP makes its client wait. Turns are given out in
-the order of arrival while few large commands are running. A turn lasts until its command or its
-transaction runs, so half-received commands never wait for each other, and a slow sender delays
-nobody.
+the order of arrival while few large commands are running or arriving fast. A turn lasts until its
+command or its transaction runs, so half-received commands never wait for each other, and a slow
+sender delays nobody.
 
 The backlog only has to keep the cluster busy. A longer backlog would take memory, and its clients
 would time out during the execution of their commands.
@@ -27,6 +27,8 @@ from raftcache.gateway.redis.limits import (
 
 CHECK_SECONDS: Final = 0.005
 """How often the backlog is measured while connections wait."""
+FAST_BYTES: Final = 32 * 1024
+"""A command that grows by this much between two measurements counts as part of the backlog."""
 STANDSTILL_SECONDS: Final = 0.5
 """If no large command ends for this long, the running commands no longer count as a backlog.
 
@@ -74,6 +76,8 @@ class InputTurns:
         self._stuck: set[object] = set()
         """The running commands that were part of a standstill."""
         self._room_bytes = 0
+        self._received: dict[Reader, int] = {}
+        """The input of each connection with a turn, at the last check or when it got the turn."""
         self._checked_at = self._moved_at = 0.0
         self._newest_turns = 0
         """How many turns go to the newest connections, because older commands were abandoned."""
@@ -142,6 +146,7 @@ class InputTurns:
     def _grant(self, reader: Reader) -> None:
         del self.waiting[reader]
         self.admitted.setdefault(reader, None)
+        self._received[reader] = reader.input_bytes
         reader.has_turn = True
         reader.control_reading()
 
@@ -151,7 +156,7 @@ class InputTurns:
         self._serve()
 
     def _measure(self) -> None:
-        """Compute the room that the running commands leave in the backlog."""
+        """Compute the room that the running and the arriving commands leave in the backlog."""
         now = self._checked_at = monotonic()
         before = {reader: running for reader, running in self.admitted.items() if running}
         if not before or any(reader.running is not running for reader, running in before.items()):
@@ -166,6 +171,21 @@ class InputTurns:
             _weight(reader.running_bytes)
             for reader, running in self.admitted.items()
             if running and running not in self._stuck
+        )
+        self._room_bytes -= self._measure_arriving()
+
+    def _measure_arriving(self) -> int:
+        """Return the weight of the commands that arrive as fast as the gateway reads them.
+
+        Further turns would only make more commands half received. That happens if few commands get
+        to run, as when many clients have timed out.
+        """
+        before = self._received
+        self._received = {each: each.input_bytes for each in before if each.has_turn}
+        return sum(
+            _weight(size + reader.next_bytes)
+            for reader, size in self._received.items()
+            if size >= before[reader] + FAST_BYTES
         )
 
 

@@ -35,6 +35,8 @@ TRAFFIC_BYTES: Final = 4 * MIB
 """The memory is added up whenever that much was received or sent."""
 CHECK_SECONDS: Final = 0.05
 """How often it is added up while it is short."""
+CHECKED_CONNECTIONS: Final = 500
+"""With more connections, both intervals grow in proportion, or the sums would take all the time."""
 RUNNING_SHARE: Final = 4
 """While running commands have this fraction of the limit, their end will free enough memory."""
 
@@ -53,13 +55,17 @@ class TotalMemory:
         self._unread: dict[Connection, tuple[object, float]] = {}
         """The progress of each connection with unsent replies, and when it was first seen."""
         self._traffic_bytes = self._removed_bytes = 0
+        self._traffic_bytes_max = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
     def count(self, size: int) -> None:
         """Note that this many bytes were received or sent."""
         self._traffic_bytes += size
-        if self._traffic_bytes >= TRAFFIC_BYTES:
+        if self._traffic_bytes >= self._traffic_bytes_max:
             self._check()
+
+    def _scaled(self, interval: float) -> float:
+        return interval * max(1, len(self._connections) / CHECKED_CONNECTIONS)
 
     def on_closed(self, connection: Connection) -> None:
         """Go on counting the running commands of a connection that was closed."""
@@ -79,7 +85,7 @@ class TotalMemory:
         self._removed_bytes = sum(connection.removed_bytes for connection in self._connections)
 
     def _check(self) -> None:
-        self._traffic_bytes = 0
+        self._traffic_bytes, self._traffic_bytes_max = 0, self._scaled(TRAFFIC_BYTES)
         self._count_removed()
         self._closed = {connection for connection in self._closed if connection.running}
         sizes = {each: each.buffered_bytes - each.removed_bytes for each in self._connections}
@@ -94,7 +100,8 @@ class TotalMemory:
         if excess > 0:
             self.turns.restrict(self._next_to_complete(), self._reserve_left(excess))
             if self._timer is None:
-                self._timer = asyncio.get_running_loop().call_later(CHECK_SECONDS, self._on_timer)
+                seconds = self._scaled(CHECK_SECONDS)
+                self._timer = asyncio.get_running_loop().call_later(seconds, self._on_timer)
         elif has_changed:
             self.turns.resume()
         for connection in list(self._connections) if has_changed else ():

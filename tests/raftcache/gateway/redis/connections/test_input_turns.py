@@ -8,7 +8,11 @@ import pytest
 
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.connections import input_turns
-from raftcache.gateway.redis.limits import BACKLOG_COMMANDS_MIN, SMALL_INPUT_BYTES
+from raftcache.gateway.redis.limits import (
+    BACKLOG_BYTES_MAX,
+    BACKLOG_COMMANDS_MIN,
+    SMALL_INPUT_BYTES,
+)
 from raftcache.gateway.redis.scripts.group_runs import GroupRun
 from tests.support.fake_node import refusal
 from tests.support.lua import needs_lua
@@ -154,7 +158,7 @@ def test_nothing_behind_the_dropped_command_of_a_client_is_executed(
 class Reader:
     """A connection that only records its turn."""
 
-    has_turn, running, running_bytes, next_bytes = False, None, 0, 1
+    has_turn, running, running_bytes, input_bytes, next_bytes = False, None, 0, 0, 1
 
     def __init__(self, name, grants):
         self.control_reading = lambda: grants.append(name)
@@ -173,6 +177,26 @@ def test_abandoned_commands_give_a_limited_number_of_turns_to_the_newest(cluster
 
     newest = range(99, 99 - BACKLOG_COMMANDS_MIN, -1)
     assert grants == [*range(abandoned), *newest, *range(abandoned, newest[-1])]
+
+
+@pytest.mark.parametrize(("missing", "rounds"), [(0, 1), (1, 2)], ids=["fast", "slow"])
+def test_commands_count_as_a_backlog_while_they_arrive_fast(cluster, missing, rounds):
+    grants, turns = [], input_turns.InputTurns()
+    readers = [Reader(number, grants) for number in range(100)]
+    for reader in readers:
+        reader.next_bytes = BACKLOG_BYTES_MAX
+
+    async def serve():
+        turns.waiting |= dict.fromkeys(readers)
+        turns._on_timer()
+        for number in grants:
+            readers[number].input_bytes += input_turns.FAST_BYTES - missing
+        turns._on_timer()
+        turns.waiting.clear()
+
+    cluster.gateway.run(serve())
+
+    assert len(grants) == rounds * BACKLOG_COMMANDS_MIN
 
 
 def test_commands_that_stand_still_hold_up_no_others(cluster, monkeypatch):
