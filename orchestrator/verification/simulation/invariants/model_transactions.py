@@ -264,7 +264,8 @@ def _check_growth(store: StateMachine, number: int, deadlines: int) -> None:
     assert is_right, f"a commit would add {actual} bytes, and its transaction counts {counted}"
     if transaction.counts_pages:  # The workload stages far less than `WRITTEN_BYTES_MAX`.
         # A chunk may take back the memory that earlier chunks have counted as freed.
-        freed = sum(max(0, -size) for size in transaction.reserved.values())
+        sizes = transaction.reserved.values()
+        freed = sum(max(0, size) for size in sizes) - max(0, sum(sizes))
         needed = max(0, store.unreserved_bytes(number, "execute") - freed)
         assert not needed, f"a chunk needs {needed} bytes that a later chunk might free"
 
