@@ -233,6 +233,8 @@ class CommandQueue(RequestQueue[Entry]):
             return False
         if entry.deadline_ms + LEFT_MS > (monotonic() + self._sender.seconds) * 1_000:
             return False
+        if is_cache and context.sender is not None:
+            context.sender.has_timed_out = True
         error = Unreachable(CLIENT_LEFT) if is_cache else self._sender.quorum.report_not_sent()
         self._loop.call_soon(entry.deliver, error)
         return True

@@ -108,6 +108,11 @@ class InputTurns:
         if self.waiting and not self.is_short:
             self._grant(next(iter(self.waiting)))
 
+    def forget(self, reader: Reader) -> None:
+        """Stop counting a connection that is closed, and runs no large command."""
+        self.admitted.pop(reader, None)
+        self._received.pop(reader, None)
+
     def restrict(self, exempt: Reader | None, reserve_bytes: int) -> None:
         """Give turns only to this connection, and to the commands that fit into this reserve."""
         self.is_short, self._exempt, self._reserve_bytes = True, exempt, reserve_bytes

@@ -73,7 +73,7 @@ class TotalMemory:
         if connection.running and connection.running_bytes >= SMALL_INPUT_BYTES:
             self._closed.add(connection)
         else:
-            self.turns.admitted.pop(connection, None)
+            self.turns.forget(connection)
 
     def can_protect_reply(self) -> bool:
         """Return whether there is room for another reply with removed data."""

@@ -68,7 +68,7 @@ class Caller:
         self.has_given_up = False
         """Whether the client has stopped waiting for replies, and may write on a new connection."""
         self.has_timed_out = False
-        """Whether the client has left while its command waited for a turn to be read."""
+        """Whether the client has left while its large command waited in a backlog."""
         self.sent_at = 0.0
         """When the client's latest input arrived."""
         self.worker = WorkerState()

@@ -22,6 +22,7 @@ from tests.support.redis_backlog import (
     count_waiting,
     fill_backlog,
     send_and_wait,
+    server_of,
 )
 from tests.support.redis_cluster import (
     COMMAND_SECONDS,
@@ -325,6 +326,37 @@ def test_a_queued_write_of_a_client_that_has_left_is_dropped(cluster):
 
     assert cluster.wire.read() == cluster.wire.ask("SET", "third", LARGE) == OK
     assert sorted(cluster.names) == ["first", "third"]
+
+
+def test_nothing_runs_behind_a_queued_write_that_is_dropped(cluster):
+    cluster.wire.ask("SET", "source", "value")
+    cluster.delay(mentions("first"))
+    cluster.wire.send(command("SET", "first", LARGE))
+    cluster.await_delayed()
+    wire = cluster.connect()
+    wire.send(command("SET", "copy", LARGE))
+    wait_until(lambda: count_running(cluster) == 2, "the write is queued")
+    wire.send(command("DEL", "source"))
+    cluster.advance(1)
+    wire.socket.shutdown(SHUT_WR)
+    cluster.settle()
+
+    cluster.recover()
+
+    assert wire.socket.recv(1_000) == b""
+    assert sorted(cluster.names) == ["first", "source"]
+
+
+def test_a_closed_connection_keeps_no_transaction_and_no_turn(cluster):
+    server = server_of(cluster)
+    others = set(server._connections)
+    with cluster.connect() as wire:
+        wire.ask_all([("MULTI",), SET])
+        [connection] = set(server._connections) - others
+
+    wait_until(lambda: not connection.input_bytes, "the transaction is freed")
+    cluster.settle()
+    assert connection not in {*server._memory.turns.admitted, *server._memory.turns._received}
 
 
 @pytest.mark.slow
