@@ -139,17 +139,26 @@ class SimulatedWriter(_IoThread):
         self._free_soon()
 
     def close(self, *, clean: bool) -> None:
-        """Write all queued batches at once, and close the log."""
+        """Write all queued batches and run the jobs between them at once, and close the log."""
         if clean and self.failure is None:
             self.wal.sync()
-            batches = [batch for batch, _ in self._waiting]
-            if batches:
-                self.wal.write(batches)
-                self.wal.sync()
-            self._on_durable([*self._writing, *batches])
+            self._on_durable(self._writing)
+            while self._jobs:
+                ticket, job = self._jobs.popleft()
+                self._write_up_to(ticket)
+                job()
+            self._write_up_to(self._submitted)
         self._waiting = []
         self._writing = []
         self.wal.close(clean=clean)
+
+    def _write_up_to(self, ticket: int) -> None:
+        count = max(0, len(self._waiting) - (self._submitted - ticket))
+        if batches := [batch for batch, _ in self._waiting[:count]]:
+            del self._waiting[:count]
+            self.wal.write(batches)
+            self.wal.sync()
+            self._on_durable(batches)
 
     def end_faults(self) -> None:
         """Be fast from now on, for the present write too."""
