@@ -119,7 +119,7 @@ class Scheduler:
         """Do not count the time that transactions have waited behind other transactions."""
         self._renewed_at = monotonic()
         for other in chain(self._waiting, *(batch.waiting for batch in batches)):
-            if not (has_outcome(other) or other.is_committing):
+            if not (has_outcome(other) or other.is_committing or other.caller.has_given_up):
                 other.start_timer()
 
     def _keep_backlog_moving(self, batch: ScriptBatch, *, has_backlog: bool) -> None:
