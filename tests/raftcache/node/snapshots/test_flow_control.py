@@ -128,11 +128,12 @@ def test_leader_keeps_a_bounded_log_for_a_follower_that_is_down() -> None:
     writer, cluster, _, (_, away) = started(profile)
     cluster.kill(away)
 
-    writer.write(100)
+    for _ in range(25):  # The log is cut once per tick, so each tick gets at most 16 values.
+        writer.write(4)
+        cluster.run_ms(profile.tick_ms)
 
     held_bytes = writer.sizing.log_bytes // 2
-    tick_bytes = 24 * len(VALUE)  # The log is cut once per tick, in which up to six rounds fit.
-    assert held_bytes // 2 < writer.memory_peak <= held_bytes + tick_bytes
+    assert held_bytes // 2 < writer.memory_peak <= held_bytes + 16 * len(VALUE)
 
 
 def filled(nodes=3):

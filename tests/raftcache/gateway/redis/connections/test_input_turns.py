@@ -139,7 +139,7 @@ def test_the_command_of_a_client_that_has_left_is_not_executed(cluster, monkeypa
         ),
     ],
 )
-def test_nothing_behind_the_dropped_command_of_a_client_is_executed(
+def test_a_pipeline_ends_when_its_client_leaves_while_waiting_for_a_turn(
     cluster, monkeypatch, database, later
 ):
     cluster.connect(database).ask("SET", "source", "job")
@@ -328,7 +328,7 @@ def test_a_queued_write_of_a_client_that_has_left_is_dropped(cluster):
     assert sorted(cluster.names) == ["first", "third"]
 
 
-def test_nothing_runs_behind_a_queued_write_that_is_dropped(cluster):
+def test_a_pipeline_ends_when_its_queued_write_is_dropped(cluster):
     cluster.wire.ask("SET", "source", "value")
     cluster.delay(mentions("first"))
     cluster.wire.send(command("SET", "first", LARGE))
