@@ -24,19 +24,24 @@ class Changes(NamedTuple):
     files: list[PurePosixPath]
 
 
-def find_changes(root: Path) -> Changes:
-    """Return the changes since the checked-out branch has left its base.
+def find_changes(root: Path, bases: Iterable[str] = BASES) -> Changes:
+    """Return the changes since the checked-out branch has left the first base that exists.
 
     Raises:
         GitError: they are unknown.
     """
     if not (root / ".git").exists():  # Otherwise Git would use a repository around this folder.
         raise GitError("this folder is not a Git repository")
-    base, commit = _find_base(root)
+    base, commit = _find_base(root, bases)
     changed = _git(root, "diff", "--name-only", "--no-renames", "-z", commit, "--")
     untracked = _git(root, "ls-files", "--others", "--exclude-standard", "-z")
     names = (changed + untracked).split("\0")
     return Changes(base, [PurePosixPath(name) for name in names if name])
+
+
+def selected_tests(root: Path, files: list[PurePosixPath]) -> set[Path]:
+    """Return the test files that a change of these files selects."""
+    return mirroring_tests(root, files) | importing_tests(root, files)
 
 
 def mirroring_tests(root: Path, files: Iterable[PurePosixPath]) -> set[Path]:
@@ -119,9 +124,9 @@ def _tests_below(folder: Path) -> frozenset[Path]:
     return frozenset(folder.rglob("test_*.py"))
 
 
-def _find_base(root: Path) -> tuple[str, str]:
+def _find_base(root: Path, bases: Iterable[str]) -> tuple[str, str]:
     """Return the name of the base, and its last commit that HEAD also has."""
-    for base in BASES:
+    for base in bases:
         try:
             return base, _git(root, "merge-base", base, "HEAD").strip()
         except GitError as error:
