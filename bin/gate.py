@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 from typing import IO, NamedTuple, TypeAlias
 
-from tests.support.changes import GitError, describe, find_changes, importing_tests, mirroring_tests
+from tests.support.changes import GitError, describe, find_changes, selected_tests
 
 ROOT = Path(__file__).resolve().parent.parent
 BIN = Path(sys.executable).parent
@@ -137,9 +137,11 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
         help="run the tests in a random order; the same number gives the same order",
     )
     parser.add_argument(
-        "--turn",
-        metavar="COMMIT",
-        help="with --remaining: of the slow cases, run only those that CI runs for this full hash",
+        "--budget",
+        type=whole_seconds,
+        metavar="SECONDS",
+        help="with --remaining: use the order of CI, and after this time start only the cases "
+        "that CI always runs",
     )
     for option, text in (
         ("--no-skips", "let skipped tests fail, as in CI"),
@@ -149,11 +151,18 @@ def parse(arguments: list[str]) -> tuple[argparse.Namespace, list[str]]:
     options, for_pytest = parser.parse_known_args(arguments)
     if "--record-durations" in options.flags and options.mode == "full":
         parser.error("--record-durations needs the usual number of seeds: use --all, not --full")
-    if options.turn is not None and options.mode != "remaining":
-        parser.error("--turn chooses among the remaining tests: use it with --remaining")
+    if options.budget is not None and options.mode != "remaining":
+        parser.error("--budget chooses among the remaining tests: use it with --remaining")
     if options.completeness:
         for_pytest = ["-q", "--tb=short", *select_marked("completeness"), *for_pytest]
     return options, [argument for argument in for_pytest if argument != "--"]
+
+
+def whole_seconds(text: str) -> int:
+    """Read the value of an option."""
+    if not text.isdecimal():
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number of seconds, 0 or more")
+    return int(text)
 
 
 def select_marked(marker: str) -> list[str]:
@@ -170,7 +179,7 @@ def find_mirrors(mode: str) -> list[str]:
     except GitError as error:
         say(f"No tests were selected by changes: {error}")
         return []
-    tests = mirroring_tests(ROOT, files) | importing_tests(ROOT, files)
+    tests = selected_tests(ROOT, files)
     if not tests:
         say(f"No tests were selected by changes: no file differs from {base}")
         return []
@@ -229,8 +238,8 @@ def run_pytest(options: argparse.Namespace, for_pytest: list[str], mirrors: list
     arguments = [*selected, *options.flags, *(f"--mirror={file}" for file in mirrors)]
     if mode.selection != "all":
         arguments.append(f"--selection={mode.selection}")
-    if options.turn is not None:
-        arguments.append(f"--turn={options.turn}")
+    if options.budget is not None:
+        arguments.append(f"--deadline={int(time.monotonic()) + options.budget}")
     if options.shuffle is not None:
         arguments.append(f"--shuffle={options.shuffle}")
     if options.mode == "full":

@@ -18,7 +18,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # The tests of compatibility run earlier releases.
+          fetch-depth: 0 # CI runs earlier releases, and needs the changes since the last one.
       - uses: actions/setup-node@v5
         with:
           node-version: 22

@@ -96,7 +96,6 @@ def test_released():
 PASSING_STEPS = {
     "tests/install.sh": "",
     "fakes/python3": "",
-    "fakes/git": "echo abc",
     "bin/docs": "",
     ".ci/without-root": 'exec "$@"',
     ".venv/bin/mypy": "",
@@ -207,10 +206,21 @@ def test_only_the_default_run_says_that_it_left_out_tests(run_gate, arguments):
     assert ("left out" in out) == (not arguments)
 
 
-def test_pytest_gets_the_turn(run_gate):
-    run_gate(["--remaining", "--turn", "abc"], Changes("main", []))
+@pytest.mark.parametrize("seconds", [0, 600])
+def test_pytest_gets_the_end_of_the_budget(run_gate, monkeypatch, seconds):
+    monkeypatch.setattr(gate, "time", Mock(monotonic=lambda: 1_000.5))
 
-    assert "--turn=abc" in gate.call.call_args[0][0]
+    run_gate(["--remaining", "--budget", str(seconds)], Changes("main", []))
+
+    assert f"--deadline={1_000 + seconds}" in gate.call.call_args[0][0]
+
+
+@pytest.mark.parametrize("value", ["-1", "1.5", "nan", "10m", ""])
+def test_a_budget_is_a_whole_number_of_seconds(value, capsys):
+    with pytest.raises(SystemExit):
+        gate.parse(["--remaining", f"--budget={value}"])
+
+    assert "is not a whole number of seconds" in capsys.readouterr().err
 
 
 def test_times_are_recorded_with_the_usual_seeds(run_gate, monkeypatch):
@@ -221,7 +231,9 @@ def test_times_are_recorded_with_the_usual_seeds(run_gate, monkeypatch):
     assert gate.call.call_args.kwargs["environment"]["RAFTCACHE_TEST_EFFORT"] == "usual"
 
 
-@pytest.mark.parametrize("arguments", ["--turn a", "--all --turn a", "--full --record-durations"])
+@pytest.mark.parametrize(
+    "arguments", ["--budget 0", "--all --budget 1", "--full --record-durations"]
+)
 def test_options_that_contradict_the_mode_are_refused(arguments):
     with pytest.raises(SystemExit):
         gate.parse(arguments.split())
@@ -284,7 +296,7 @@ def test_a_shared_fixture_keeps_its_ports_until_its_last_test_has_ended(tmp_path
     assert "3 passed" in done.stdout
 
 
-def run_ci(folder, fakes, *arguments):
+def run_ci(folder, fakes, *arguments, **variables):
     """Run .ci/run with fake programs, given as shell code; return its result and their calls."""
     for name in (".ci/run", "tests/install.sh", "bin/constraints.txt"):
         (folder / name).parent.mkdir(parents=True)
@@ -303,7 +315,7 @@ def run_ci(folder, fakes, *arguments):
     }
     done = subprocess.run(
         [shutil.which("bash"), folder / ".ci/run", *arguments],
-        env=environment,
+        env=environment | variables,
         capture_output=True,
         text=True,
         check=False,
@@ -345,7 +357,19 @@ def test_ci_runs_only_the_command_of_the_readme_without_root(tmp_path, arguments
     _, calls = run_ci(tmp_path / "clone", PASSING_STEPS, *arguments)
 
     options = " ".join(["--ignore-changes", "--no-skips", *arguments])
-    assert calls[-3:] == [f"bin/test {options}", options, f"--remaining --turn abc {options}"]
+    assert calls[-3:-1] == [f"bin/test {options}", options]
+    assert re.fullmatch(rf"--remaining --budget \d+ {options}", calls[-1])
+
+
+@pytest.mark.parametrize(("spent", "budgets"), [(1_000, range(1, 2_601)), (4_000, [0])])
+def test_ci_takes_the_time_of_its_first_command_from_the_budget(tmp_path, spent, budgets):
+    """A function replaces the first command, because only Bash itself can advance its clock."""
+    start = tmp_path / "start.sh"
+    start.write_text(f".ci/without-root() {{ SECONDS=$((SECONDS + {spent})); }}")
+
+    _, calls = run_ci(tmp_path / "clone", PASSING_STEPS, BASH_ENV=str(start), SECONDS="9000")
+
+    assert int(calls[-1].split()[2]) in budgets
 
 
 def test_the_first_run_of_ci_may_not_skip_a_test_that_needs_root(tmp_path):

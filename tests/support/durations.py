@@ -8,12 +8,23 @@ which cases take turns in CI (tests/support/turns.py).
 import json
 from collections import Counter
 from pathlib import PurePosixPath
+from typing import NamedTuple
 
 import pytest
 
 RECORDED = "tests/durations.json"
 RECORDED_SECONDS_MIN = 1
 SLOWEST_SHOWN = 10
+
+
+class Place(NamedTuple):
+    """Tests with a lower place start first, however short they are. No group spans two stages."""
+
+    stage: int = 0
+    lot: int = 0
+
+
+PLACE = pytest.StashKey[Place]()
 
 
 def pytest_addoption(parser):
@@ -33,20 +44,20 @@ def read_durations(config):
 
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_collection_modifyitems(config, items):
-    """Mark the groups before xdist reads them, and order what the other plugins have selected."""
-    if not hasattr(config, "workerinput"):
-        return (yield)
-    groups = {item: group_of(item) for item in items}
-    for item, group in groups.items():
-        if group != item.nodeid:
-            item.add_marker(pytest.mark.xdist_group(group))
+    """Group and order what the other plugins have selected."""
     result = yield
+    if not hasattr(config, "workerinput"):
+        return result
+    places = {item: item.stash.get(PLACE, Place()) for item in items}
+    groups = {item: (places[item].stage, group_of(item)) for item in items}
     recorded = read_durations(config)
     seconds = Counter()
-    for item in items:
+    for item, (stage, group) in groups.items():
+        if group != item.nodeid:
+            item.add_marker(pytest.mark.xdist_group(f"{stage:d} {group}"))
         typical_seconds = 0.5 if is_long(item) else 0.05
-        seconds[groups[item]] += recorded.get(item.nodeid, typical_seconds)
-    items.sort(key=lambda item: -seconds[groups[item]])
+        seconds[stage, group] += recorded.get(item.nodeid, typical_seconds)
+    items.sort(key=lambda item: (places[item], -seconds[groups[item]]))
     return result
 
 

@@ -30,7 +30,9 @@ def pytest_make_collect_report(collector):
 
 
 def _fail_if_skipped(report, config):
-    if report.skipped and config.getoption("no_skips") and not hasattr(report, "wasxfail"):
+    is_left = getattr(report, "is_left", False)  # tests/support/turns.py
+    is_skip = report.skipped and not is_left and not hasattr(report, "wasxfail")
+    if is_skip and config.getoption("no_skips"):
         _file, _line, reason = report.longrepr
         if not any(words in reason for words in ALLOWED):
             report.outcome = "failed"
