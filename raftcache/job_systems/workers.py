@@ -61,6 +61,7 @@ class KeyKind:
 WORKER_KEYS: Final = KeyKind(lambda library: library.worker_keys)
 SHARED_KEYS: Final = KeyKind(lambda library: library.shared_keys)
 FOLLOW_UPS: Final = KeyKind(lambda library: library.follow_ups)
+IDLE_POLLS: Final = KeyKind(lambda library: [library.idle_poll])
 SCHEDULES: Final = KeyKind(lambda library: [library.schedule])
 TAKEN_ID_KEYS: Final = KeyKind(lambda library: [library.taken_ids.key] if library.taken_ids else [])
 _TAKEN_IDS: Final = {library.name: library.taken_ids for library in LIBRARIES if library.taken_ids}

@@ -1,5 +1,6 @@
 """How real workers react to the loss of their gateway, as the guide to jobs describes it."""
 
+import asyncio
 import re
 import signal
 from contextlib import closing
@@ -8,7 +9,9 @@ import pytest
 from redis import Redis
 
 from orchestrator.hosting.processes.ports import reserve_ports
+from raftcache.gateway.redis.backend import drain
 from raftcache.gateway.settings import Address
+from tests.support.fake_node import refusal
 from tests.support.redis_cluster import JOBS, Cluster, is_write, mentions, names_in
 from tests.support.redis_gateway import RedisGateway
 from tests.support.waiting import BOUND_S, wait_until
@@ -198,6 +201,32 @@ def test_a_message_whose_reply_is_lost_waits_for_the_heartbeat_timeout_of_its_wo
     # Backdate the last heartbeat instead of waiting for the timeout.
     database.zincrby("dramatiq:__heartbeats__", -TIMEOUT_SECONDS * 1_000, worker_id)
     wait_until(lambda: "job-0" in jobs.runs(), "the second worker runs the first job")
+
+
+@pytest.mark.parametrize("system", ["dramatiq"])
+def test_a_stop_on_full_disks_lets_a_worker_requeue_its_delayed_messages(
+    cluster, url, jobs, database, monkeypatch
+):
+    """After a lost connection, the worker would forget them."""
+
+    def is_poll(request):
+        return is_write(request) and not any("__acks__" in name for name in names_in(request))
+
+    monkeypatch.setenv("DELAY", "3600")
+    monkeypatch.setattr(drain, "DRAIN_SECONDS", BOUND_S)
+    send_a_job(jobs, url)
+    jobs.start(WORKERS[0], url)
+    wait_until(lambda: database.keys("dramatiq:__acks__.*"), "the worker takes the message")
+    cluster.forget_requests()
+    cluster.answer(is_poll, refusal("no_space", "no", has_job_reserve=True))
+    wait_until(lambda: len(cluster.writes) > 10, "the polls wait")
+    assert not database.exists("dramatiq:default.DQ")
+
+    gateway = cluster.gateway
+    asyncio.run_coroutine_threadsafe(gateway._gateway.drain(), gateway._loop)
+
+    wait_until(lambda: database.llen("dramatiq:default.DQ"), "the message is requeued")
+    assert not database.keys("dramatiq:__acks__.*")
 
 
 @pytest.mark.parametrize("system", ["bullmq"])

@@ -113,6 +113,30 @@ def await_withheld(cluster, count):
     wait_until(lambda: len(clients) == count, "the commands are withheld")
 
 
+@pytest.mark.parametrize("code", ["no_space", "over_quota"])
+@pytest.mark.parametrize("is_poll", [True, False])
+def test_of_the_writes_that_wait_for_space_only_an_idle_poll_is_refused(
+    cluster, jobs, code, is_poll
+):
+    script = "redis.call('ZADD', 'dramatiq:__heartbeats__', 1, 'id')"
+    script += "" if is_poll else " redis.call('RPUSH', 'dramatiq:default', 'retry')"
+    run(jobs, "LPOP none")
+    cluster.answer(is_write, refusal(code, "no", has_job_reserve=True))
+    cluster.forget_requests()
+    send(jobs, f'EVAL "{script}" 0')
+    wait_until(lambda: len(cluster.writes) > 3, "the write is retried")
+    assert not has_reply(jobs)
+
+    draining = begin_drain(cluster)
+
+    cluster.forget_requests()
+    wait_until(lambda: has_reply(jobs) or len(cluster.writes) > 3, "it is refused or retried")
+    assert has_reply(jobs) == is_poll
+    assert not (is_poll and draining.done()), "the worker gets time to react"
+    cluster.recover()
+    assert jobs.read().startswith(b"-") == is_poll
+
+
 @pytest.mark.completeness
 def test_the_cases_cover_all_pops_of_the_command_table():
     rows = COMMANDS.values()
