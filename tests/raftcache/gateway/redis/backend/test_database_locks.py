@@ -1,6 +1,7 @@
 """Which commands wait for the database lock of a large transaction."""
 
 import asyncio
+import socket
 from types import SimpleNamespace
 
 import pytest
@@ -12,6 +13,9 @@ from raftcache.operations import HELD_PREFIX
 from raftcache.store.apply import transaction_commit
 from tests.support.redis_cluster import JOBS, OK, Cluster, has_reply, mentions, read, run, send
 from tests.support.waiting import wait_until
+
+COPY_SCRIPT = """EVAL "return redis.call('SET', KEYS[1], 'value')" 1 copy"""
+DELETE_SCRIPT = """EVAL "return redis.call('DEL', KEYS[1])" 1 source"""
 
 
 def lock(cluster, database=0):
@@ -212,3 +216,26 @@ def test_waiting_write_is_dropped_if_its_client_has_left(cluster, monkeypatch, w
     assert run(cluster.wire, "SET later 1") == [OK]
     assert run(cluster.wire, "SET later 2") == [OK]
     assert cluster.names == ["later"]
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("later", ["DEL source", "MULTI; DEL source; EXEC", DELETE_SCRIPT])
+@pytest.mark.parametrize("copy", ["SET copy value", COPY_SCRIPT])
+def test_nothing_runs_behind_the_dropped_write_of_a_client_that_has_left(
+    cluster, monkeypatch, database, copy, later
+):
+    monkeypatch.setattr(backend, "LEFT_MS", -1)
+    leaving = cluster.connect(database)
+    run(leaving, "SET source value")
+    lock(cluster, database)
+    count = send(leaving, f"{copy}; TIME; {later}")
+    await_refusal(cluster)
+    leaving.socket.shutdown(socket.SHUT_WR)
+    cluster.settle()
+
+    unlock(cluster)
+
+    replies = read(leaving, count)
+    assert replies[0].startswith(b"-UNAVAILABLE")
+    assert replies[-1].startswith(b"-")
+    assert cluster.names == ["source"]
