@@ -26,6 +26,7 @@ from raftcache.gateway.redis.blocking.kept_pops import Arrivals
 from raftcache.gateway.redis.commands.call_counts import KNOWN_NAMES
 from raftcache.gateway.redis.commands.pops import POPS
 from raftcache.gateway.redis.commands.table import COMMANDS
+from raftcache.gateway.redis.execution.multi_exec import first_queued_operations
 from raftcache.gateway.redis.execution.pipeline import Pipeline
 from raftcache.gateway.redis.execution.state import ClientState
 from raftcache.gateway.redis.limits import MIB
@@ -127,6 +128,9 @@ class UnansweredWrites:
     def on_closed(self) -> None:
         """Note that no further command begins. The running commands may still succeed."""
         if not self._is_closed and self._has_queued_writes:
+            # A record may be the first write of its connection, so the client may be unknown.
+            job_writes = self._client.gateway.backend.job_writes
+            job_writes.note_workers((self._caller,), first_queued_operations(self._client))
             self._report_dropped()
         self._is_closed = True
         if not self._pipeline.is_waiting:

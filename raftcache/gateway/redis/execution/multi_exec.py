@@ -6,6 +6,7 @@ from functools import partial
 from itertools import chain
 from typing import Any, Final
 
+from raftcache.client.raw import Operation
 from raftcache.errors import OverQuota, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import REQUEST_BYTES_MIN
 from raftcache.gateway.redis.backend.drain import withhold
@@ -79,6 +80,18 @@ def begin_exec(client: ClientState) -> Plan | Waiting:
     if is_aborted:
         raise ReplyError("EXECABORT Transaction discarded because of previous errors.")
     return constant(NULL_ARRAY) if has_failed_watch else execution.begin()
+
+
+def first_queued_operations(client: ClientState) -> list[Operation]:
+    """Return the operations with which the open transaction of a connection would begin."""
+    session = client.session
+    try:
+        steps, _ = _steps_of(
+            session.queue[:SMALL_OPERATIONS], session.database, client, client.arrival_ms
+        )
+    except ReplyError:
+        return []
+    return [operation for step in steps if isinstance(step, Plan) for operation in step.operations]
 
 
 class _Exec:

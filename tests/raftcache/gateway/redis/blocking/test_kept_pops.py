@@ -241,6 +241,25 @@ def test_a_record_counts_while_it_waits_for_a_turn(
     assert is_requeued or "taken" in cluster.names
 
 
+@pytest.mark.parametrize("missing_bytes", [0, 1, len(command("EXEC")) + 1, 1_000])
+@pytest.mark.parametrize(("index", "is_record"), [("unacked_index", True), ("sent", False)])
+def test_the_queued_commands_show_whether_an_abandoned_transaction_was_a_record(
+    cluster, monkeypatch, index, is_record, missing_bytes
+):
+    """The transaction is the first write of its connection."""
+    fill_backlog(cluster, monkeypatch)
+    worker = take_job(cluster)
+    commands = [("MULTI",), ("ZADD", index, 1, "tag"), ("HSET", "taken", "tag", LARGE)]
+    data = b"".join(command(*each) for each in [*commands, ("EXEC",)])
+    wire = send_and_wait(cluster, cluster.connect(JOBS), data[: len(data) - missing_bytes])
+    give_up(cluster, worker)
+
+    give_up(cluster, wire, resets=True)
+    cluster.recover()
+
+    assert await_outcome(cluster) == is_record
+
+
 def test_a_record_counts_behind_input_that_was_left_unread_before_the_delivery(
     cluster, recorder, monkeypatch
 ):
