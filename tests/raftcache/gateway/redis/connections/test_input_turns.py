@@ -252,8 +252,10 @@ def test_no_deadline_passes_while_a_backlog_of_scripts_is_committed(cluster):
         wait_until(lambda count=count: count_running(cluster) == count, "the script is queued")
 
     for number, wire in enumerate(wires):
+        value = f"value{number}"  # The time must not pass while its script still runs.
+        wait_until(lambda value=value: value in repr(cluster.node.lost), "its commit is sent")
         cluster.advance(COMMAND_SECONDS / 3)
-        pending.remove(f"value{number}")
+        pending.remove(value)
         assert wire.read().endswith(OK)
 
 
