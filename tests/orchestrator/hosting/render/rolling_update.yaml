@@ -104,7 +104,7 @@ spec:
       enableServiceLinks: false
       containers:
       - name: node
-        image: raftcache:1.0.0
+        image: raftcache:1.1.0
         args:
         - node
         - --advertise=$(POD_NAME).demo-nodes.$(NAMESPACE).svc:7400
