@@ -1,4 +1,4 @@
-"""The way back to a release, as docs/operate/upgrade.md describes it."""
+"""The way back to a release, as the manual describes it."""
 
 import pytest
 

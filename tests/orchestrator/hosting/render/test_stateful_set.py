@@ -423,7 +423,7 @@ def test_going_back_restores_the_data_and_replaces_the_nodes_and_the_gateways(de
     saved = lzma.decompress((ROOT / "tests/released/0.5.0/kept.snapshot.xz").read_bytes())
     (folder / "backup.snapshot").write_bytes(saved)
     _, copying, *_ = steps("Recover in Kubernetes")
-    [going_back] = steps("Go back in Kubernetes", ROOT / "docs/operate/upgrade.md")
+    [going_back] = steps("Go back in Kubernetes", ROOT / "docs/reference/older-releases.md")
     demo.apply(rendered(GATEWAYS, NEXT))
     demo.wait_for(3)
     demo.count_write()
