@@ -137,6 +137,24 @@ def test_of_the_writes_that_wait_for_space_only_an_idle_poll_is_refused(
     assert jobs.read().startswith(b"-") == is_poll
 
 
+def test_a_poll_that_has_waited_for_space_is_refused_if_it_finds_a_job(cluster, jobs):
+    """Another worker has requeued that job, because its own poll was refused."""
+    script = "redis.call('ZADD', 'dramatiq:__heartbeats__', 1, 'id') return redis.call('LPOP', 'l')"
+    cluster.answer(is_write, refusal("no_space", "no"))
+    cluster.forget_requests()
+    send(jobs, f'EVAL "{script}" 0')
+    wait_until(lambda: len(cluster.writes) > 3, "the write is retried")
+    begin_drain(cluster)
+    assert jobs.read().startswith(b"-ERR")
+    cluster.recover()
+    run(jobs, "RPUSH l a")
+
+    send(jobs, f'EVAL "{script}" 0')
+
+    assert jobs.read().startswith(b"-ERR")
+    assert jobs.ask("LLEN", "l") == b":1\r\n"
+
+
 @pytest.mark.completeness
 def test_the_cases_cover_all_pops_of_the_command_table():
     rows = COMMANDS.values()
