@@ -7,11 +7,14 @@ from socket import SHUT_WR
 import pytest
 
 from raftcache.errors import RequestError
+from raftcache.gateway.redis.backend import command_queue
+from raftcache.gateway.redis.connections import connection as connection_module
 from raftcache.gateway.redis.connections import input_turns
 from raftcache.gateway.redis.limits import (
     BACKLOG_BYTES_MAX,
     BACKLOG_COMMANDS_MIN,
     SMALL_INPUT_BYTES,
+    TIMED_OUT_SECONDS,
 )
 from raftcache.gateway.redis.scripts.group_runs import GroupRun
 from tests.support.fake_node import refusal
@@ -106,7 +109,7 @@ def order_of_turns(cluster, monkeypatch, *, abandoned):
         grant(turns, reader)
 
     monkeypatch.setattr(input_turns.InputTurns, "_grant", record)
-    cluster.advance(1)
+    cluster.advance(TIMED_OUT_SECONDS)
     for wire in wires[:abandoned]:
         wire.socket.shutdown(SHUT_WR)
     cluster.recover()
@@ -146,7 +149,7 @@ def test_a_pipeline_ends_when_its_client_leaves_while_waiting_for_a_turn(
     fill_backlog(cluster, monkeypatch)
     pipeline = b"".join(command(*each) for each in [("RPUSH", "copy", LARGE), *later])
     wire = send_and_wait(cluster, cluster.connect(database), pipeline)
-    cluster.advance(1)
+    cluster.advance(TIMED_OUT_SECONDS)
     wire.socket.shutdown(SHUT_WR)
 
     cluster.recover()
@@ -322,7 +325,7 @@ def test_a_queued_write_of_a_client_that_has_left_is_dropped(cluster):
     with cluster.connect() as wire:
         wire.send(command("SET", "second", LARGE))
         wait_until(lambda: count_running(cluster) == 2, "the write is queued")
-    cluster.advance(1)
+    cluster.advance(TIMED_OUT_SECONDS)
 
     cluster.recover()
 
@@ -339,14 +342,57 @@ def test_a_pipeline_ends_when_its_queued_write_is_dropped(cluster):
     wire.send(command("SET", "copy", LARGE))
     wait_until(lambda: count_running(cluster) == 2, "the write is queued")
     wire.send(command("DEL", "source"))
-    cluster.advance(1)
+    cluster.advance(TIMED_OUT_SECONDS)
     wire.socket.shutdown(SHUT_WR)
     cluster.settle()
 
     cluster.recover()
 
-    assert wire.socket.recv(1_000) == b""
+    assert all(reply.startswith(b"-UNAVAILABLE") for reply in read(wire, 2))
     assert sorted(cluster.names) == ["first", "source"]
+
+
+def test_a_queued_pipeline_of_small_writes_runs_after_its_client_has_half_closed(cluster):
+    """That is how `nc` loads a file."""
+    cluster.delay(mentions("first"))
+    cluster.wire.send(command("SET", "first", LARGE))
+    cluster.await_delayed()
+    wire, count = cluster.connect(), 400
+    wire.send(encoded(("SET", number, bytes(100)) for number in range(count)))
+    wait_until(lambda: count_running(cluster) == 2, "the writes are queued")
+    cluster.advance(TIMED_OUT_SECONDS)
+    wire.socket.shutdown(SHUT_WR)
+    cluster.settle()
+
+    cluster.recover()
+
+    assert read(wire, count) == [OK] * count
+
+
+@pytest.mark.parametrize("waits_for", ["turn", "queue"])
+def test_a_large_write_runs_if_its_client_closes_before_it_can_have_timed_out(
+    cluster, monkeypatch, waits_for
+):
+    """Such a client does not wait for replies, or only closes its sending side."""
+    for module in (connection_module, command_queue):
+        monkeypatch.setattr(module, "TIMED_OUT_SECONDS", COMMAND_SECONDS / 2)
+    wire = cluster.connect()
+    if waits_for == "turn":
+        fill_backlog(cluster, monkeypatch)
+        send_and_wait(cluster, wire, command(*SET))
+    else:
+        cluster.delay(mentions("first"))
+        cluster.wire.send(command("SET", "first", LARGE))
+        cluster.await_delayed()
+        wire.send(command(*SET))
+        wait_until(lambda: count_running(cluster) == 2, "the write is queued")
+    cluster.advance(TIMED_OUT_SECONDS)
+    wire.socket.shutdown(SHUT_WR)
+    cluster.settle()
+
+    cluster.recover()
+
+    assert wire.read() == OK
 
 
 def test_a_closed_connection_keeps_no_transaction_and_no_turn(cluster):
