@@ -59,6 +59,8 @@ _CONSUMER_WRITES: Final = _POLLS | {"xack"}
 """Beside these writes, a poll may return fewer entries. Other writes might remove the rest."""
 _DATABASE_POSITIONS: Final = {"select": 1, "move": 2, "copy": 4}
 """From this position on, a number among the arguments of the command names a database."""
+_FIRST_COMMANDS: Final = 4
+"""So many commands show what a transaction is for. Many connections may be examined at once."""
 _WHEN_SPLIT: Final = (
     "With the setting `gateway.large_transactions: split`, a transaction without WATCH can run key"
     " by key if it only reads keys, or only sets, deletes and expires keys without conditions"
@@ -87,7 +89,7 @@ def first_queued_operations(client: ClientState) -> list[Operation]:
     session = client.session
     try:
         steps, _ = _steps_of(
-            session.queue[:SMALL_OPERATIONS], session.database, client, client.arrival_ms
+            session.queue[:_FIRST_COMMANDS], session.database, client, client.arrival_ms
         )
     except ReplyError:
         return []
