@@ -1,6 +1,6 @@
 """Interfaces between a server and what runs it: a process or a simulation."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import NamedTuple, Protocol
 
 import msgspec
@@ -58,6 +58,8 @@ class Effects(msgspec.Struct, gc=False):
     """Whether to wake the loop when the next write is durable, because something waits for it."""
     is_crowded: bool = False
     """Whether many requests wait for a majority, so that new ones may gather for a moment."""
+    non_members: Container[ServerId] = ()
+    """The removed and the unknown nodes in ``endpoints``, which are not expected to run."""
 
 
 class Storage(Protocol):

@@ -483,6 +483,7 @@ class Server(NodeContext):
     def _contact_peers(self) -> None:
         self._output.peer_frames[:0] = self.peers.take()
         self._output.endpoints = self.peers.endpoints()
+        self._output.non_members = self.peers.non_members
 
     @property
     def key_count(self) -> int:

@@ -38,6 +38,8 @@ class LinkProbe:
         """By how much the time limits of a connection are multiplied."""
         self.is_wanted = False
         """Set this when a connection or an attempt has failed."""
+        self.is_quiet = False
+        """Set this if the peer is not expected to run."""
         self._endpoint = endpoint
         self._socket: socket.socket | None = None
         self._began_ms = -INTERVAL_MS
@@ -71,7 +73,7 @@ class LinkProbe:
     def report(self, reason: str) -> None:
         """Log why there is no connection: each reason once, until there is one again."""
         since_ms = self._now_ms if self._connected_ms is None else self._connected_ms
-        if self._now_ms >= since_ms + QUIET_MS and reason not in self._logged:
+        if self._now_ms >= since_ms + QUIET_MS and not (self.is_quiet or reason in self._logged):
             self._logged.add(reason)
             _log.warning("can't connect to %s: %s", self._endpoint, reason)
 

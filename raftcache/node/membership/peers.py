@@ -83,6 +83,8 @@ class PeerRegistry:
         self._seen: object = None
         self._peers: dict[ServerId, str] = {}
         """The endpoint of each peer according to the log."""
+        self.non_members: set[ServerId] = set()
+        """The removed and the unknown nodes among the last :meth:`endpoints`."""
         self._announced: Announcement | None = None
         self._moved: dict[ServerId, str] = {}
         """The endpoints of peers that say something else than the log."""
@@ -142,6 +144,8 @@ class PeerRegistry:
             for peer, endpoint in self._moved.items()
             if known.get(peer, endpoint) != endpoint
         }
+        members = _endpoints(max(state.configurations[-1], self._received, key=itemgetter(0))[1])
+        self.non_members = {*known, *dict(callers)}.difference(members)
         others = {contact: contact for contact in contacts}
         # The configuration takes precedence over what a former member says about itself.
         return dict(sorted({**others, **dict(callers), **known, **self._moved}.items()))

@@ -131,6 +131,18 @@ def test_each_reason_is_logged_once_for_each_outage(listener, caplog):
         ]
 
 
+def test_a_peer_that_may_be_gone_for_good_is_not_logged(clock, listener, caplog):
+    with sockets.create_server(("127.0.0.1", 0)) as removed:
+        address, gone = address_of(listener), address_of(removed)
+    listener.close()
+    clock.peers.follow({"removed": gone, PEER: address}, {"removed"})
+
+    clock.until(lambda: f"can't connect to {address}" in caplog.text)
+    clock.peers._connections["removed"].probe.report("Another reason")
+
+    assert [message for message in caplog.messages if address not in message] == []
+
+
 def test_a_paused_peer_is_not_blamed_for_its_key(clock, listener, monkeypatch, caplog):
     monkeypatch.setattr(peer_connection, "HANDSHAKE_MS", 1)
     monkeypatch.setattr(peer_connection, "_TIMED_OUT_SHARE", 0)

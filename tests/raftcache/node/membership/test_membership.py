@@ -81,6 +81,17 @@ def test_a_follower_is_removed_and_keeps_quiet() -> None:
     assert cluster.ask(gone, "get", key=b"k")["error"] == "no_leader"
 
 
+def test_only_a_removed_node_is_not_expected_to_run() -> None:
+    cluster, leader, (gone, _) = joinable()
+    peers = cluster.process(leader).server.peers
+    assert not peers.non_members
+
+    administer(cluster, leader, "member_remove", id=gone)
+
+    cluster.run_ms(1_000)
+    assert {peer.partition("#")[0] for peer in peers.non_members} == {gone}
+
+
 def test_a_leader_is_removed_and_another_takes_over() -> None:
     cluster, leader, others = joinable()
     fill(cluster, leader, 5)
