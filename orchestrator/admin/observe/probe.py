@@ -4,8 +4,10 @@ Requests are only sent over completed connections (IMMEDIATE), and are dropped w
 closed (LINGER 0). So a request that :meth:`Prober.ask` has not sent never will be.
 """
 
+import contextlib
 import itertools
 import socket
+import threading
 import time
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -20,6 +22,8 @@ from raftcache.protocol.fault_rules import PROBE
 
 Reply = dict[str, Any]
 
+NEAR_SECONDS = 0.2
+"""Over a link with a shorter round trip, the usual time limits are enough."""
 _CONNECT_SECONDS = 2.0
 """The time limit of one attempt to connect. It avoids the exponential backoff of TCP."""
 _POLL_MS_MAX = 60_000
@@ -173,12 +177,36 @@ def is_listening(endpoint: str) -> bool:
 
     A timeout counts as True, because the process may only be slow.
     """
-    host, _, port = endpoint.removeprefix("tcp://").rpartition(":")
     try:
-        with socket.create_connection((host.strip("[]"), int(port)), timeout=0.2):
-            return True
+        _connect_once(endpoint)
     except OSError as error:
         return isinstance(error, TimeoutError)
+    return True
+
+
+def are_near(endpoints: Iterable[str]) -> bool:
+    """Return whether all hosts accept or refuse a connection within ``NEAR_SECONDS``.
+
+    Their kernels answer also for a node that is paused or dead.
+    """
+    places = list(endpoints)
+    answered = threading.Semaphore(0)
+
+    def connect(endpoint: str) -> None:
+        with contextlib.suppress(OSError):
+            with contextlib.suppress(ConnectionRefusedError):
+                _connect_once(endpoint)
+            answered.release()
+
+    for endpoint in places:  # Nothing waits for a thread whose DNS server does not answer.
+        threading.Thread(target=connect, args=[endpoint], daemon=True).start()
+    deadline = time.monotonic() + NEAR_SECONDS
+    return all(answered.acquire(timeout=max(0, deadline - time.monotonic())) for _ in places)
+
+
+def _connect_once(endpoint: str) -> None:
+    host, _, port = endpoint.removeprefix("tcp://").rpartition(":")
+    socket.create_connection((host.strip("[]"), int(port)), timeout=NEAR_SECONDS).close()
 
 
 def _send(to: "zmq.Socket[bytes]", body: bytes) -> bool:

@@ -21,7 +21,7 @@ from raftcache.status import Status, statuses_of
 from ...errors import NoCluster, UsageError
 from ..addresses import parse_address, shown
 from ..cluster import ClusterInfo, Members, NodeRecord
-from ..observe.probe import Prober, Reply, is_listening
+from ..observe.probe import NEAR_SECONDS, Prober, Reply, are_near, is_listening
 from ..observe.view import ANSWER_SECONDS
 
 OTHERS_SECONDS = 0.1
@@ -65,13 +65,16 @@ def discover(endpoints: Sequence[str], prober: Prober, seconds: float = 0) -> Fo
     )
     working = {status.node: endpoint for endpoint, status in statuses.items()}
     told = max(statuses.values(), key=lambda status: bool(status.cluster_id))
-    # The nodes that answer first are the nearest. The others may be far from them.
-    link_seconds = max(link_seconds, told.distant_reply_ms / 1_000)
     state = ClusterInfo(
         cluster=told.cluster,
         cluster_id=told.cluster_id,
         nodes=_records(newest["members"], working) or _joining(statuses),
     )
+    # The nodes that answer first are the nearest. The others may be far from them.
+    distant_seconds = told.distant_reply_ms / 1_000
+    others = [node.client for node in state.nodes if node.name not in working]
+    if distant_seconds > link_seconds and (distant_seconds < NEAR_SECONDS or not are_near(others)):
+        link_seconds = distant_seconds
     # Every reply begins with the same fields as a status.
     for status in (*statuses.values(), *statuses_of(members).values()):
         if status.leader is not None:

@@ -6,11 +6,13 @@ from contextlib import ExitStack, closing
 import pytest
 
 from orchestrator.admin import sender
+from orchestrator.admin.observe import probe
 from orchestrator.admin.remote import discovery
 from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.errors import NoCluster, NoQuorum, UsageError
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec
+from raftcache.status import Status
 from tests.orchestrator.admin.scripted import CLUSTER_ID, GONE
 from tests.support.fake_node import FakeNode, Fields, Request
 from tests.support.slow_link import SlowLink
@@ -189,3 +191,23 @@ def test_the_client_connects_while_the_members_are_looked_up(stack):
 def test_a_timeout_does_not_delay_the_error_if_connections_are_refused(short_timeouts):
     with pytest.raises(NoCluster, match="Connection refused"):
         RemoteAccess([GONE], "--endpoints", timeout=3_600).load()
+
+
+@pytest.mark.parametrize("other", ["dead", "paused", "far"])
+def test_only_a_host_that_does_not_answer_at_once_gets_more_time(stack, monkeypatch, other):
+    def time_out(_endpoint):
+        raise TimeoutError
+
+    monkeypatch.setattr(Status, "distant_reply_ms", 1_000 * 1_000)
+    if other == "far":
+        monkeypatch.setattr(probe, "_connect_once", time_out)
+    else:
+        monkeypatch.setattr(probe, "NEAR_SECONDS", BOUND_S)
+    paused = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+    endpoint = GONE if other == "dead" else f"tcp://127.0.0.1:{paused.getsockname()[1]}"
+    place = node(stack, "n1", [member("n1", "tcp://n1.example:7400"), member("n2", endpoint)])
+    access = RemoteAccess([place], "--endpoints")
+
+    access.load()
+
+    assert (access.link_seconds == 1_000) == (other == "far")
