@@ -63,10 +63,12 @@ def test_a_killed_leader_is_replaced_and_the_election_explained(page: LivePage) 
 def test_the_report_of_an_action_ends_with_the_next_change(page: LivePage, shell: Shell) -> None:
     page.repair()
     page.see("#command", "Resumed and started all nodes")
+    # The feed also has the events of earlier tests.
+    page.tab.locator("#feed > *").evaluate_all("(all) => all.forEach((one) => one.dataset.old = 1)")
 
     shell("pause", followers(page)[0])
 
-    page.see('#feed [data-what="paused"]', "is paused")
+    page.see('#feed [data-what="paused"]:not([data-old])', "is paused")
     assert "Resumed" not in page.text("#command")
     page.repair()
 
