@@ -27,6 +27,8 @@ POLL_SHARE = 0.02
 OTHERS_SECONDS = 2.0
 """How long to wait for the other nodes, which may not have heard of a new leader yet."""
 LATE_SECONDS = 5.0
+RESTART_SECONDS = 3
+"""A node that has stopped in order less than this long ago may be in another command's restart."""
 LOG_LINES_SHOWN = 10
 
 
@@ -179,6 +181,8 @@ def _reason(supervisor: Supervisor, child: Child) -> StartFailure | None:
     if child.state not in {"BACKOFF", "EXITED", "FATAL"}:
         return None
     code = supervisor.last_exit(child.name) if child.state != "EXITED" else child.exit_status
+    if code == 0 and 0 <= child.seconds_since_exit < RESTART_SECONDS:
+        return None
     if code in NEVER_RESTARTED:
         why = {
             0: "it was stopped",

@@ -12,6 +12,7 @@ import yaml
 
 from orchestrator import Cluster, UsageError
 from orchestrator.errors import Unfinished
+from orchestrator.hosting import readiness
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import settings_as_text
 from orchestrator.hosting.folder import node_settings
@@ -24,7 +25,7 @@ from raftcache import Client
 from raftcache.settings import shared_values
 from tests.support.advice import follow_advice
 from tests.support.shell import SMALL_LOG
-from tests.support.waiting import BOUND_S
+from tests.support.waiting import BOUND_S, wait_until
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("checked_dry_runs")]
 
@@ -340,7 +341,23 @@ def test_two_commands_at_once_restart_each_node_once(shell):
     with shell.running("up", "--json") as first, shell.running("up", "--json") as second:
         results = [json.loads(process.communicate()[0]) for process in (first, second)]
 
+    assert all("restarted" in result for result in results), results
     assert sorted(name for result in results for name in result["restarted"]) == ["n1", "n2", "n3"]
+
+
+def test_a_node_that_another_command_restarts_has_not_failed_to_start(shell, monkeypatch):
+    shell.document("up", "--nodes", "1")
+    supervisor, failed = Supervisor(cluster_of(shell).paths), {}
+    shell.document("stop", "n1")
+    wait_until(lambda: supervisor.children()["n1"].state == "EXITED", "the node has ended")
+
+    monkeypatch.setattr(readiness, "RESTART_SECONDS", BOUND_S)
+    readiness.find_unrecoverable(supervisor, ["n1"], failed)
+    assert not failed
+
+    monkeypatch.setattr(readiness, "RESTART_SECONDS", 0)
+    readiness.find_unrecoverable(supervisor, ["n1"], failed)
+    assert failed["n1"].words == "it was stopped (exit code 0)"
 
 
 def test_status_names_every_edit_that_needs_a_full_restart(shell):
