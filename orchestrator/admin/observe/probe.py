@@ -187,14 +187,14 @@ def is_listening(endpoint: str) -> bool:
 def are_near(endpoints: Iterable[str]) -> bool:
     """Return whether all hosts accept or refuse a connection within ``NEAR_SECONDS``.
 
-    Their kernels answer also for a node that is paused or dead.
+    Their kernels answer also for a node that is paused or dead. An unknown name is an answer, too.
     """
     places = list(endpoints)
     answered = threading.Semaphore(0)
 
     def connect(endpoint: str) -> None:
         with contextlib.suppress(OSError):
-            with contextlib.suppress(ConnectionRefusedError):
+            with contextlib.suppress(ConnectionRefusedError, socket.gaierror):
                 _connect_once(endpoint)
             answered.release()
 

@@ -193,15 +193,15 @@ def test_a_timeout_does_not_delay_the_error_if_connections_are_refused(short_tim
         RemoteAccess([GONE], "--endpoints", timeout=3_600).load()
 
 
-@pytest.mark.parametrize("other", ["dead", "paused", "far"])
+@pytest.mark.parametrize("other", ["dead", "paused", "unknown", "far"])
 def test_only_a_host_that_does_not_answer_at_once_gets_more_time(stack, monkeypatch, other):
-    def time_out(_endpoint):
-        raise TimeoutError
+    def fail(_endpoint):
+        raise TimeoutError if other == "far" else socket.gaierror
 
     monkeypatch.setattr(Status, "distant_reply_ms", 1_000 * 1_000)
-    if other == "far":
-        monkeypatch.setattr(probe, "_connect_once", time_out)
-    else:
+    if other in {"unknown", "far"}:
+        monkeypatch.setattr(probe, "_connect_once", fail)
+    if other != "far":
         monkeypatch.setattr(probe, "NEAR_SECONDS", BOUND_S)
     paused = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
     endpoint = GONE if other == "dead" else f"tcp://127.0.0.1:{paused.getsockname()[1]}"
