@@ -123,9 +123,6 @@ SILENT_COMMAND_SECONDS: Final = 30.0
 """A client is stalled if it sends nothing for this long within a command or a transaction."""
 SMALL_INPUT_BYTES: Final = 16 * KIB
 """With less input than this, a connection is read whatever the backlog is."""
-TIMED_OUT_SECONDS: Final = 4.0
-"""If a large command has waited this long in a backlog, a client that has closed its side counts as
-timed out. Clients such as `nc` close right after sending, and redis-py gives up after 5 s."""
 BACKLOG_BYTES_MAX: Final = 8 * MIB
 """While large commands of this total size are running, further large commands are not read."""
 BACKLOG_COMMANDS_MIN: Final = 8

@@ -7,14 +7,11 @@ from socket import SHUT_WR
 import pytest
 
 from raftcache.errors import RequestError
-from raftcache.gateway.redis.backend import command_queue
-from raftcache.gateway.redis.connections import connection as connection_module
 from raftcache.gateway.redis.connections import input_turns
 from raftcache.gateway.redis.limits import (
     BACKLOG_BYTES_MAX,
     BACKLOG_COMMANDS_MIN,
     SMALL_INPUT_BYTES,
-    TIMED_OUT_SECONDS,
 )
 from raftcache.gateway.redis.scripts.group_runs import GroupRun
 from tests.support.fake_node import refusal
@@ -48,6 +45,11 @@ INPUTS = [
     pytest.param([("MULTI",), SET, ("EXEC",)], id="transaction"),
     pytest.param([("EVAL", SET_SCRIPT, 1, "k", LARGE)], id="script", marks=needs_lua),
 ]
+
+
+def connection_of(cluster, wire):
+    address = wire.socket.getsockname()
+    return next(each for each in server_of(cluster)._connections if each.client.address == address)
 
 
 def encoded(commands):
@@ -109,7 +111,7 @@ def order_of_turns(cluster, monkeypatch, *, abandoned):
         grant(turns, reader)
 
     monkeypatch.setattr(input_turns.InputTurns, "_grant", record)
-    cluster.advance(TIMED_OUT_SECONDS)
+    cluster.advance(1)
     for wire in wires[:abandoned]:
         wire.socket.shutdown(SHUT_WR)
     cluster.recover()
@@ -149,7 +151,7 @@ def test_a_pipeline_ends_when_its_client_leaves_while_waiting_for_a_turn(
     fill_backlog(cluster, monkeypatch)
     pipeline = b"".join(command(*each) for each in [("RPUSH", "copy", LARGE), *later])
     wire = send_and_wait(cluster, cluster.connect(database), pipeline)
-    cluster.advance(TIMED_OUT_SECONDS)
+    cluster.advance(1)
     wire.socket.shutdown(SHUT_WR)
 
     cluster.recover()
@@ -325,7 +327,7 @@ def test_a_queued_write_of_a_client_that_has_left_is_dropped(cluster):
     with cluster.connect() as wire:
         wire.send(command("SET", "second", LARGE))
         wait_until(lambda: count_running(cluster) == 2, "the write is queued")
-    cluster.advance(TIMED_OUT_SECONDS)
+    cluster.advance(1)
 
     cluster.recover()
 
@@ -342,7 +344,7 @@ def test_a_pipeline_ends_when_its_queued_write_is_dropped(cluster):
     wire.send(command("SET", "copy", LARGE))
     wait_until(lambda: count_running(cluster) == 2, "the write is queued")
     wire.send(command("DEL", "source"))
-    cluster.advance(TIMED_OUT_SECONDS)
+    cluster.advance(1)
     wire.socket.shutdown(SHUT_WR)
     cluster.settle()
 
@@ -360,7 +362,7 @@ def test_a_queued_pipeline_of_small_writes_runs_after_its_client_has_half_closed
     wire, count = cluster.connect(), 400
     wire.send(encoded(("SET", number, bytes(100)) for number in range(count)))
     wait_until(lambda: count_running(cluster) == 2, "the writes are queued")
-    cluster.advance(TIMED_OUT_SECONDS)
+    cluster.advance(1)
     wire.socket.shutdown(SHUT_WR)
     cluster.settle()
 
@@ -370,25 +372,26 @@ def test_a_queued_pipeline_of_small_writes_runs_after_its_client_has_half_closed
 
 
 @pytest.mark.parametrize("waits_for", ["turn", "queue"])
-def test_a_large_write_runs_if_its_client_closes_before_it_can_have_timed_out(
-    cluster, monkeypatch, waits_for
-):
-    """Such a client does not wait for replies, or only closes its sending side."""
-    for module in (connection_module, command_queue):
-        monkeypatch.setattr(module, "TIMED_OUT_SECONDS", COMMAND_SECONDS / 2)
-    wire = cluster.connect()
+def test_a_large_write_runs_if_its_client_has_closed_at_once(cluster, monkeypatch, waits_for):
+    """Such a client has not timed out: it needs no reply, or has closed only its sending side."""
+
+    async def send_and_close():  # Meanwhile, the gateway reads nothing.
+        wire.send(command("SET", "k", bytes(size)))
+        wire.socket.shutdown(SHUT_WR)
+
+    wire, size = cluster.connect(), 2 * SMALL_INPUT_BYTES
     if waits_for == "turn":
         fill_backlog(cluster, monkeypatch)
-        send_and_wait(cluster, wire, command(*SET))
+        monkeypatch.setattr(connection_of(cluster, wire)._transport, "max_size", SMALL_INPUT_BYTES)
+        cluster.gateway.run(send_and_close())
+        wait_until(lambda: count_waiting(cluster), "the connection waits for a turn")
     else:
         cluster.delay(mentions("first"))
         cluster.wire.send(command("SET", "first", LARGE))
         cluster.await_delayed()
-        wire.send(command(*SET))
+        cluster.gateway.run(send_and_close())
         wait_until(lambda: count_running(cluster) == 2, "the write is queued")
-    cluster.advance(TIMED_OUT_SECONDS)
-    wire.socket.shutdown(SHUT_WR)
-    cluster.settle()
+    cluster.advance(1)
 
     cluster.recover()
 
