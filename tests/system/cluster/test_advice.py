@@ -342,4 +342,5 @@ def test_a_replacement_that_cannot_finish_breaks_no_other_command(operator, monk
     operator.shell.document("up")
     assert operator.cluster.state.change is None
     assert list(max(operator.paths.nodes.glob("n1.damaged-*")).glob("wal-0*"))
+    (folder / "lost+found").rmdir()  # It has stayed, and later tests share this cluster.
     operator.assert_repaired()
