@@ -1,12 +1,14 @@
 """Large commands wait outside the gateway while it has a backlog, and all are served in turn."""
 
 import gc
+import math
 from concurrent.futures import ThreadPoolExecutor
 from socket import SHUT_WR
 
 import pytest
 
 from raftcache.errors import RequestError
+from raftcache.gateway.redis.backend import command_queue
 from raftcache.gateway.redis.connections import input_turns
 from raftcache.gateway.redis.limits import (
     BACKLOG_BYTES_MAX,
@@ -396,6 +398,30 @@ def test_a_large_write_runs_if_its_client_has_closed_at_once(cluster, monkeypatc
     cluster.recover()
 
     assert wire.read() == OK
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("old", [[SET], [("SET", "k", bytes(100))] * 400], ids=["one", "pipeline"])
+def test_a_small_write_does_not_pass_the_large_write_of_a_client_that_has_left(
+    cluster, monkeypatch, database, old
+):
+    """That client may have timed out, and send the small write on its next connection."""
+    monkeypatch.setattr(command_queue, "LEFT_MS", math.inf)
+    first, leaving, later = (cluster.connect(database) for _ in range(3))
+    cluster.delay(mentions("first"))
+    first.send(command("SET", "first", LARGE))
+    cluster.await_delayed()
+    leaving.send(encoded(old))
+    wait_until(lambda: count_running(cluster) == 2, "the write is queued")
+    leaving.socket.shutdown(SHUT_WR)
+    cluster.settle()
+    later.send(command("SET", "k", "new"))
+    cluster.settle()
+
+    cluster.recover()
+
+    assert read(leaving, len(old))[-1] == later.read() == OK
+    assert later.ask("STRLEN", "k") == b":3\r\n"
 
 
 def test_a_closed_connection_keeps_no_transaction_and_no_turn(cluster):
