@@ -400,28 +400,42 @@ def test_a_large_write_runs_if_its_client_has_closed_at_once(cluster, monkeypatc
     assert wire.read() == OK
 
 
-@pytest.mark.parametrize("database", [0, JOBS])
-@pytest.mark.parametrize("old", [[SET], [("SET", "k", bytes(100))] * 400], ids=["one", "pipeline"])
-def test_a_small_write_does_not_pass_the_large_write_of_a_client_that_has_left(
-    cluster, monkeypatch, database, old
-):
-    """That client may have timed out, and send the small write on its next connection."""
-    monkeypatch.setattr(command_queue, "LEFT_MS", math.inf)
-    first, leaving, later = (cluster.connect(database) for _ in range(3))
-    cluster.delay(mentions("first"))
-    first.send(command("SET", "first", LARGE))
-    cluster.await_delayed()
-    leaving.send(encoded(old))
-    wait_until(lambda: count_running(cluster) == 2, "the write is queued")
-    leaving.socket.shutdown(SHUT_WR)
-    cluster.settle()
-    later.send(command("SET", "k", "new"))
-    cluster.settle()
+WRITES_OF_K = {
+    "small": [("SET", "k", "old")],
+    "large": [SET],
+    "pipeline": [("SET", "k", bytes(100))] * 400,
+}
 
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("old", WRITES_OF_K)
+@pytest.mark.parametrize("size", [1, SMALL_INPUT_BYTES])
+@pytest.mark.parametrize("first_answered", ["small", "large"])
+def test_no_write_passes_the_write_of_a_client_that_has_closed(
+    cluster, monkeypatch, database, old, size, first_answered
+):
+    """That client may have timed out, and send the later write on its next connection."""
+    monkeypatch.setattr(command_queue, "LEFT_MS", math.inf)
+    delayed = {"small", "large"}
+    wires = [cluster.connect(database) for _ in range(4)]
+    cluster.delay(lambda request: is_write(request) and delayed & set(names_in(request)))
+    writes = [[("SET", "large", LARGE)], [("SET", "small", 1)], WRITES_OF_K[old]]
+    for count, (wire, commands) in enumerate(zip(wires, writes, strict=False), 1):
+        wire.send(encoded(commands))
+        wait_until(lambda count=count: count_running(cluster) == count, "the write is queued")
+        cluster.settle()
+    for wire in wires[:3]:
+        wire.socket.shutdown(SHUT_WR)
+    cluster.settle()
+    wires[3].send(command("SET", "k", bytes(size)))
+    wait_until(lambda: count_running(cluster) == 4, "the later write is queued")
+
+    delayed.remove(first_answered)
+    cluster.advance(5)  # The gateway sends both requests again.
     cluster.recover()
 
-    assert read(leaving, len(old))[-1] == later.read() == OK
-    assert later.ask("STRLEN", "k") == b":3\r\n"
+    assert read(wires[2], len(WRITES_OF_K[old]))[-1] == wires[3].read() == OK
+    assert wires[3].ask("STRLEN", "k") == b":%d\r\n" % size
 
 
 def test_a_closed_connection_keeps_no_transaction_and_no_turn(cluster):
