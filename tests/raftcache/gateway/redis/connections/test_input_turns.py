@@ -438,6 +438,28 @@ def test_no_write_passes_the_write_of_a_client_that_has_closed(
     assert wires[3].ask("STRLEN", "k") == b":%d\r\n" % size
 
 
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("sizes", [[SMALL_INPUT_BYTES], [1, SMALL_INPUT_BYTES]])
+def test_no_write_passes_the_request_of_a_client_that_has_closed(cluster, database, sizes):
+    """After a failover, requests in flight can arrive in any order."""
+    leaving, *later = (cluster.connect(database) for _ in range(1 + len(sizes)))
+    cluster.delay(lambda request: "b'old'" in repr(request))
+    leaving.send(command("SET", "k", "old"))
+    cluster.await_delayed()
+    leaving.socket.shutdown(SHUT_WR)
+    cluster.settle()
+    for count, (wire, size) in enumerate(zip(later, sizes, strict=True), 2):
+        wire.send(command("SET", "k", bytes(size)))
+        wait_until(lambda count=count: count_running(cluster) >= count or "k" in cluster.names)
+    cluster.advance(1)
+    assert "k" not in cluster.names
+
+    cluster.recover()
+
+    assert [wire.read() for wire in (leaving, *later)] == [OK] * (1 + len(sizes))
+    assert later[0].ask("STRLEN", "k") == b":%d\r\n" % SMALL_INPUT_BYTES
+
+
 def test_a_closed_connection_keeps_no_transaction_and_no_turn(cluster):
     server = server_of(cluster)
     others = set(server._connections)
