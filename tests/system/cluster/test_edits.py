@@ -348,6 +348,8 @@ def test_two_commands_at_once_restart_each_node_once(shell):
 def test_a_node_that_another_command_restarts_has_not_failed_to_start(shell, monkeypatch):
     shell.document("up", "--nodes", "1")
     supervisor, failed = Supervisor(cluster_of(shell).paths), {}
+    # supervisord takes an end within the first second for a failed start.
+    wait_until(lambda: supervisor.children()["n1"].state == "RUNNING", "the node has started")
     shell.document("stop", "n1")
     wait_until(lambda: supervisor.children()["n1"].state == "EXITED", "the node has ended")
 
