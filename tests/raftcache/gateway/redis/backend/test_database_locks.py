@@ -221,7 +221,7 @@ def test_waiting_write_is_dropped_if_its_client_has_left(cluster, monkeypatch, w
 @pytest.mark.parametrize("database", [0, JOBS])
 @pytest.mark.parametrize("later", ["DEL source", "MULTI; DEL source; EXEC", DELETE_SCRIPT])
 @pytest.mark.parametrize("copy", ["SET copy value", COPY_SCRIPT])
-def test_nothing_runs_behind_the_dropped_write_of_a_client_that_has_left(
+def test_a_pipeline_fails_behind_the_dropped_write_of_a_client_that_has_left(
     cluster, monkeypatch, database, copy, later
 ):
     monkeypatch.setattr(backend, "LEFT_MS", -1)
