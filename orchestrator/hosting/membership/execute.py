@@ -10,6 +10,7 @@ removed nodes end.
 
 import time
 from collections.abc import Sequence
+from itertools import count
 
 from raftcache.common.text.names import join_names
 from raftcache.common.text.program import PROGRAM
@@ -118,9 +119,17 @@ class LocalExecutor(ChangeExecutor):
             self.discard()
             raise
         for name in change.removed:
-            change.aside.setdefault(name, archive_name(name, "removed"))
+            change.aside.setdefault(name, self._unused_archive_name(name, "removed"))
         for name in change.replaced:
-            change.aside.setdefault(name, archive_name(name, "damaged"))
+            change.aside.setdefault(name, self._unused_archive_name(name, "damaged"))
+
+    def _unused_archive_name(self, name: str, why: str) -> str:
+        """Skip the names of earlier changes, as within one second or after the clock was set back.
+
+        If the archive exists, the directory counts as moved, so a new node would get its data.
+        """
+        names = (archive_name(name, why, seconds) for seconds in count())
+        return next(where for where in names if self._effects.archived_path(where) is None)
 
     def _apply(self, change: MembershipChange) -> dict[str, str]:
         """Update processes and directories after the change was committed."""

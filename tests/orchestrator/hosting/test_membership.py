@@ -1,6 +1,5 @@
 """Membership changes in a model of a cluster, with the command killed at every step."""
 
-import itertools
 from collections.abc import Callable
 from functools import partial
 from types import SimpleNamespace
@@ -531,8 +530,7 @@ def test_removal_picks_down_nodes_first_then_the_highest_numbers() -> None:
 def test_successive_changes_keep_state_and_incarnations_consistent(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    numbers = itertools.count()
-    monkeypatch.setattr(execute, "archive_name", lambda name, why: f"{name}.{why}-{next(numbers)}")
+    monkeypatch.setattr("time.time", lambda: 1e9)  # All changes happen within one second.
     world = World()
     incarnations = []
     for plan in (adding, replacing, replacing, removing, adding, replacing):
@@ -558,7 +556,7 @@ def test_replacement_targets_the_older_of_two_incarnations() -> None:
     state = world.read()
     change, _ = replacing(state, world.view())
 
-    with pytest.raises(TryAgain):
-        LocalExecutor(state, FakeEffects(world, state)).begin(change, seconds=-1.0)
+    LocalExecutor(state, FakeEffects(world, state)).begin(change)
 
     assert change.former == {"n2": old}
+    assert world.votes["n2"] == old + 7

@@ -3,15 +3,17 @@
 import shutil
 import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from orchestrator.hosting.cluster import Cluster
 from orchestrator.hosting.folder.state import load_existing
-from orchestrator.hosting.membership import commands
+from orchestrator.hosting.membership import commands, plan
 from orchestrator.hosting.membership.effects import MembershipEffects
 from raftcache.client import Client
 from tests.support.shell import BOUND_S, SMALL_LOG, Shell, cluster_in
@@ -120,6 +122,21 @@ def test_removed_leader_is_added_again_with_a_new_incarnation(shell: Shell) -> N
     [member] = [one for one in added["changes"][0]["members"] if one["id"] == leader]
     assert member["incarnation"] > 1
     assert shell("wait", "--for", "ready")[0] == 0
+
+
+def test_a_node_is_removed_and_replaced_twice_within_one_second(shell: Shell, monkeypatch) -> None:
+    monkeypatch.setattr(plan, "time", Mock(wraps=time, time=lambda: 1e9))
+    directory = shell.folder / ".cluster/nodes/n4"
+    for _ in range(2):
+        shell.document("add")
+        shell.document("remove", "n4")
+        assert not directory.exists()
+    shell.document("add")
+    for _ in range(2):
+        identity = (directory / "identity").read_bytes()
+        kept = shell.document("replace", "n4")["changes"][0]["kept"]["n4"]
+        assert Path(kept, "identity").read_bytes() == identity
+        assert (directory / "identity").read_bytes() != identity
 
 
 def test_a_node_whose_directory_is_gone_is_replaced(shell: Shell) -> None:
