@@ -7,6 +7,7 @@ from socket import SHUT_WR
 
 import pytest
 
+from raftcache.client.connections.asyncio import request_queue
 from raftcache.errors import RequestError
 from raftcache.gateway.redis.backend import command_queue
 from raftcache.gateway.redis.connections import input_turns
@@ -440,8 +441,12 @@ def test_no_write_passes_the_write_of_a_client_that_has_closed(
 
 @pytest.mark.parametrize("database", [0, JOBS])
 @pytest.mark.parametrize("sizes", [[SMALL_INPUT_BYTES], [1, SMALL_INPUT_BYTES]])
-def test_no_write_passes_the_request_of_a_client_that_has_closed(cluster, database, sizes):
+@pytest.mark.parametrize("timer_ms", [request_queue.COLLECT_MS, 10**9], ids=["timer", "no timer"])
+def test_no_write_passes_the_request_of_a_client_that_has_closed(
+    cluster, database, sizes, timer_ms, monkeypatch
+):
     """After a failover, requests in flight can arrive in any order."""
+    monkeypatch.setattr(request_queue, "COLLECT_MS", timer_ms)
     leaving, *later = (cluster.connect(database) for _ in range(1 + len(sizes)))
     cluster.delay(lambda request: "b'old'" in repr(request))
     leaving.send(command("SET", "k", "old"))
