@@ -465,6 +465,31 @@ def test_no_write_passes_the_request_of_a_client_that_has_closed(
     assert later[0].ask("STRLEN", "k") == b":%d\r\n" % SMALL_INPUT_BYTES
 
 
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("sizes", [[SMALL_INPUT_BYTES], [SMALL_INPUT_BYTES, 1]])
+def test_no_write_passes_the_write_of_a_client_whose_close_is_unread(cluster, database, sizes):
+    """A busy gateway reads all these commands before it reads the end of the first connection."""
+
+    async def send_all():  # Meanwhile, the gateway reads nothing.
+        leaving.send(command("SET", "k", "old"))
+        leaving.socket.shutdown(SHUT_WR)
+        for wire, size in zip(later, sizes, strict=True):
+            wire.send(command("SET", "k", bytes(size)))
+
+    first, leaving, *later = (cluster.connect(database) for _ in range(2 + len(sizes)))
+    cluster.delay(mentions("first"))
+    first.send(command("SET", "first", 1))
+    cluster.await_delayed()
+    cluster.gateway.run(send_all())
+    wait_until(lambda: count_running(cluster) >= 2 + len(sizes) or "k" in cluster.names)
+    cluster.settle()
+
+    cluster.recover()
+
+    assert [wire.read() for wire in (first, leaving, *later)] == [OK] * (2 + len(sizes))
+    assert first.ask("STRLEN", "k") in [b":%d\r\n" % size for size in sizes]
+
+
 def test_a_closed_connection_keeps_no_transaction_and_no_turn(cluster):
     server = server_of(cluster)
     others = set(server._connections)
