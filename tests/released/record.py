@@ -7,6 +7,7 @@ import contextlib
 import json
 import sys
 import tempfile
+import time
 from pathlib import Path
 from typing import Any
 
@@ -22,8 +23,26 @@ from .python_names import describe_public_names
 from .redis_replies import record_replies
 from .releases import HERE
 from .shapes import Shape, is_shared, merged, shape_of
-from .situations import SITUATIONS, ask, commands_of, write_files
+from .situations import READ_ONLY, SITUATIONS, Answer, ask, commands_of, write_files
 from .stored_data import record_data
+
+SETTLE_SECONDS = 1.0
+"""Several election timeouts."""
+
+
+def settled_answer(command: str) -> Answer:
+    """Ask a command. If it only reads, repeat it until the shape of its answer stays the same.
+
+    A test asks such a command until it matches, so a passing state must not be recorded. For
+    example, a node without a quorum is still a follower until its election timeout.
+    """
+    answer = ask(command)
+    while command.split(maxsplit=1)[0] in READ_ONLY:
+        time.sleep(SETTLE_SECONDS)
+        earlier, answer = answer, ask(command)
+        if shape_of(answer.documents) == shape_of(earlier.documents):
+            break
+    return answer
 
 
 def record_answers() -> dict[str, Any]:
@@ -33,7 +52,7 @@ def record_answers() -> dict[str, Any]:
     for situation in SITUATIONS:
         found[situation] = []
         for command in commands_of(situation):
-            answer = ask(command)
+            answer = settled_answer(command)
             print(situation, command, answer, flush=True)  # noqa: T201 - it takes two minutes
             shape = shape_of(answer.documents)
             shared.append({path: kinds for path, kinds in shape.items() if is_shared(path)})

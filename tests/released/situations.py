@@ -124,6 +124,8 @@ down; down --wipe; status
 run -- false; bench --seconds 1 --clients 2; chaos run scenario.yaml; demo
 """,
 }
+READ_ONLY = {"status", "wait", "ps"}
+"""Commands that change nothing, and may be asked again until all nodes have answered in time."""
 
 
 class Answer(NamedTuple):

@@ -13,12 +13,10 @@ from tests.support.waiting import BOUND_S
 
 from .releases import RELEASES, recorded
 from .shapes import differences, is_shared, merged, shape_of
-from .situations import SITUATIONS, ask, commands_of, write_files
+from .situations import READ_ONLY, SITUATIONS, ask, commands_of, write_files
 
 RECORDED = {release: recorded(release, "answers.json") for release in RELEASES}
 ERROR_KEYS = {"schema", "verb", "ok", "error", "message", "hint", "exit_code"}
-READ_ONLY = {"status", "wait", "ps"}
-"""Commands that change nothing, and may be asked again until all nodes have answered in time."""
 FAILOVER = {
     "leader": "null | text",
     "term": "null | number",
