@@ -11,7 +11,7 @@ WORDS = {
 EXACT = "spec."
 """Below this path every value counts: what cluster.yaml means, defaults included."""
 OF_ANY_KEYS = {
-    *("dropped", "former", "kept", "unreached", "environment"),
+    *("dropped", "former", "kept", "unreached", "environment", "hears"),
     *("profile", "counts", "faults", "points", "json_schema"),
 }
 """Objects that have no fixed keys of their own, or are compared elsewhere."""
