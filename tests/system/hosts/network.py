@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 from orchestrator.hosting.credentials import CredentialFolder
@@ -146,6 +147,15 @@ class Network:
         if _libc.setns(namespace, _CLONE_NEWNET):
             raise OSError(ctypes.get_errno(), "setns")
         os.close(namespace)
+
+    @contextmanager
+    def inside(self, host):
+        """Let the sockets that this thread creates in the block belong to a host."""
+        self._enter(f"/var/run/netns/{host.namespace}")
+        try:
+            yield
+        finally:
+            self._enter(f"/var/run/netns/{self._observer}")
 
     def client(self, hosts=None, **settings):
         """Return a client on the host of the test."""
