@@ -629,14 +629,16 @@ class Commands(
         """Delete all keys of this namespace, or of the cluster, and return their number.
 
         Two kinds of keys stay: keys that are bound to a session, and pinned keys, which end in
-        ``~pinned`` and have no TTL. So locks and work queues are not affected. All other keys are
-        deleted at one revision.
+        ``~pinned`` and have no TTL. So locks and work queues are not affected. Each Redis database
+        that holds jobs stays too, unless the namespace lies inside it. All other keys are deleted
+        at one revision, or in one batch if such a database is skipped.
 
         Raises:
             DefiniteError: No key was deleted.
             IndefiniteError: Some keys may have been deleted. The call can be retried.
         """
-        return self._run(Clearing(b"", "recipes", self._seconds(timeout), self._prefix).run())
+        clearing = Clearing(b"", "recipes", self._seconds(timeout), self._prefix)
+        return self._run(clearing.run_as_clear())
 
     def flush(self, *, timeout: Seconds | None = None) -> None:
         """Wait until each earlier write with ``wait=False`` is done or has failed."""

@@ -57,5 +57,6 @@ def delete(client: Client[bytes], names: Iterable[bytes]) -> None:
 
 
 def delete_prefix(client: Client[bytes], prefix: bytes) -> None:
-    """Delete all keys with a prefix."""
-    client._run(Clearing(prefix, "nothing", client._seconds(None)).run())  # noqa: SLF001
+    """Delete all keys with a prefix. Without a prefix, locks and queues of others stay."""
+    clearing = Clearing(prefix, "nothing" if prefix else "recipes", client._seconds(None))  # noqa: SLF001
+    client._run(clearing.run_as_clear())  # noqa: SLF001

@@ -1,12 +1,20 @@
 """Recognizes the databases of job systems by the names of their keys."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
+from .layouts import FirstElement, library_queue_of
 from .libraries import LIBRARIES, KeyPattern, Library, any_of
 
 MARKERS: Final = tuple(dict.fromkeys(key.marker for library in LIBRARIES for key in library.keys))
 """Each recognized name contains a marker. With default settings, most names begin with it."""
+_SIGNS: Final = [key for each in LIBRARIES for key in each.keys + each.idle_keys + each.evidence]
+ALL_MARKERS: Final = sorted(
+    {key.marker for key in _SIGNS}
+    | {key.marker for each in LIBRARIES for key in each.worker_keys if not key.is_generic}
+    | {prefix for each in LIBRARIES for prefix in each.prefixes}
+)
+"""Only names with one of these substrings are worth a call of :func:`is_job_key`."""
 CACHE_TYPES: Final = ("string", "hash")
 """The types that cached values have, and queues do not."""
 
@@ -25,6 +33,21 @@ def job_system_of(name: bytes, key_type: str, element: bytes = b"") -> str | Non
         if any(pattern.matches(name, key_type, element) for pattern in library.keys):
             return library.name
     return None
+
+
+def is_job_key(name: bytes, key_type: str, first_element: FirstElement) -> bool:
+    """Return whether a key identifies a job library, or is a part of one of its queues."""
+    element = first_element(name) or b""
+    is_sign = any(pattern.matches(name, key_type, element) for pattern in _SIGNS)
+    return is_sign or library_queue_of(name, key_type, first_element) is not None
+
+
+def with_markers(keys: Sequence[bytes], markers: Iterable[bytes]) -> list[bytes]:
+    """Return the keys that contain any of the markers, in order. It is fast if few do."""
+    all_keys = b"".join(keys)
+    return sorted(
+        {key for marker in markers if marker in all_keys for key in keys if marker in key}
+    )
 
 
 def seems_to_be_cache(keys: int, size_bytes: int) -> bool:

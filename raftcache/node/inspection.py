@@ -6,6 +6,7 @@ returned but the errors of jobs, and nothing counts as a use of a key.
 
 from bisect import bisect_right
 from collections import Counter
+from collections.abc import Mapping
 from heapq import nlargest
 from itertools import filterfalse, groupby, islice
 from typing import Any, Final
@@ -20,6 +21,7 @@ from raftcache.common.formats.inspect_replies import (
     MemoryPage,
     QueueInfo,
     QueueName,
+    Sample,
     SessionInfo,
     Usage,
     common_folder,
@@ -36,6 +38,7 @@ from raftcache.common.formats.job_keys import (
     parse_key,
     prefix_of_queue,
 )
+from raftcache.common.formats.redis_databases import job_databases_of
 from raftcache.common.process.progress import with_progress
 from raftcache.operations import PINNED_SUFFIX
 from raftcache.settings import Limits
@@ -46,6 +49,7 @@ from raftcache.store.state.keyspace import Keyspace
 from .context import NodeContext
 from .jobs.backlog import BacklogReport, with_served_times
 from .jobs.consumer_groups import GroupReport
+from .jobs.job_databases import job_databases_page
 from .jobs.job_queues import QueueReport
 from .lock_holders import lock_holders
 from .messages.pending import Pending
@@ -82,6 +86,9 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
             found = _queues(node.store, after, time_ms)
         case "backlog":
             found = _backlog(node, prefix, time_ms)
+        case "jobs":
+            configured = job_databases_of(node.limits.never_evict)
+            found = job_databases_page(keyspace, configured, prefix, after)
         case "groups":
             connected = node.waiting_workers.connected(node.now_ms)
             found = GroupReport(node.store, time_ms, connected).page(prefix, after)
@@ -95,14 +102,19 @@ def answer_inspect(node: NodeContext, pending: Pending) -> None:
                 "gateways": node.gateway_reports.recent(node.now_ms),
             }
         case _:
-            if "sample_ms" in arguments:
-                log.start_sample(arguments["sample"], node.now_ms + arguments["sample_ms"])
-            found = log.sample(arguments["sample"])
+            found = _sample(node, arguments)
     if found is None:
         message = f"{node.info.node_id} does not have this sample: start one with `sample_ms`"
         node.replies.refuse(pending, "conflict", message)
     else:
         node.replies.result(pending, msgspec.to_builtins(found, builtin_types=(bytes,)))
+
+
+def _sample(node: NodeContext, arguments: Mapping[str, Any]) -> Sample | None:
+    log = node.replies.log
+    if "sample_ms" in arguments:
+        log.start_sample(arguments["sample"], node.now_ms + arguments["sample_ms"])
+    return log.sample(arguments["sample"])
 
 
 def _backlog(node: NodeContext, name: bytes, time_ms: int) -> dict[str, Any]:

@@ -160,7 +160,7 @@ class NodeRequest(Operation, total=False):
     """A request about a node, or about the state that nodes keep for the Redis gateways."""
 
     at: int
-    topic: Literal["locks"]
+    topic: Literal["jobs", "locks"]
 
     # Scripts and cursors
     name: str

@@ -23,6 +23,12 @@ def job_databases_of(never_evict: Iterable[str]) -> list[int]:
     return [number for number, start in enumerate(REDIS_PREFIXES) if start.startswith(prefixes)]
 
 
+def databases_at(prefix: bytes) -> list[int]:
+    """Return the numbers of the databases that can have keys with a prefix, in key order."""
+    starts = [one for one in REDIS_PREFIXES if one.startswith(prefix) or prefix.startswith(one)]
+    return list(map(REDIS_PREFIXES.index, sorted(starts)))
+
+
 def never_evict_line(databases: Iterable[int], never_evict: Iterable[str] = ()) -> str:
     """Return the line of ``cluster.yaml`` that adds databases to the present ``never_evict``."""
     numbers = {start.decode(): number for number, start in enumerate(REDIS_PREFIXES)}

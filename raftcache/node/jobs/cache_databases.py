@@ -17,6 +17,7 @@ from raftcache.job_systems.names import (
     JobNames,
     job_system_of,
     seems_to_be_cache,
+    with_markers,
 )
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.status import UnprotectedJobs
@@ -149,9 +150,7 @@ class _DatabaseSearch:
         The name of such a key contains one of the substrings in ``MARKERS``.
         """
         keys = list(islice(keyspace.keys_in(Span(self._cursor, self.span.end)), count))
-        all_keys = b"".join(keys)
-        markers = [marker for marker in MARKERS if marker in all_keys]
-        marked = sorted(key for marker in markers for key in keys if marker in key)
+        marked = with_markers(keys, MARKERS)
         if len(marked) > EXAMINED_KEYS:
             self._cursor = marked[EXAMINED_KEYS]
         else:
