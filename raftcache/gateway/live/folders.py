@@ -42,6 +42,7 @@ class DeleteQuery(FenceQuery, frozen=True):
     """A folder to delete."""
 
     prefix: _Prefix = b""
+    keep: Annotated[bool, Meta(description="Keep locks, queues and databases with jobs.")] = False
 
 
 class PartQuery(FolderQuery, frozen=True):
@@ -135,9 +136,12 @@ async def key_size(context: Context, call: RouteCall) -> KeySize:
 
 
 async def delete(context: Context, call: RouteCall) -> FolderDeleted:
-    """Delete the first keys of a folder. The empty prefix is refused."""
+    """Delete the first keys of a folder, or with ``keep`` all at once. It needs a prefix."""
     prefix = checked_key(call.query.prefix)
     client = context.client
+    if call.query.keep:
+        deleted = await result_of(raw.delete_around_jobs(client, prefix, call.query.fence))
+        return FolderDeleted(deleted, more=False)
     page = await read_page(context, prefix, b"", PAGE_KEYS + 1)
     if page.more:
         deletion = client.delete_range(start=prefix, end=page.items[-1].key, fence=call.query.fence)

@@ -13,6 +13,7 @@ from raftcache.monitoring.inspection import topics
 from . import cache, commands, events_route, folders, jobs, locks, page, proof, recordings
 from .elements import Elements, ElementsQuery, elements
 from .folders import FolderDeleted, FolderList, FolderQuery, FolderSize, ListQuery, PartQuery
+from .kept_keys import KeptKeys, kept_keys
 from .locks import LockNamespaces, LockQueues
 from .proof import ProofOpened, ProofRead, ProofSession, ProofWrite, ProofWritten
 
@@ -29,6 +30,7 @@ _TOPICS: Final = (
 _DATA_BROWSER: Final = (
     ("GET", "folder", folders.entries, "list a folder", ListQuery, FolderList),
     ("DELETE", "folder", folders.delete, "delete its keys", folders.DeleteQuery, FolderDeleted),
+    ("GET", "kept-keys", kept_keys, "find its queues and locks", PartQuery, KeptKeys),
     ("GET", "folder-size", folders.size, "measure a folder", PartQuery, FolderSize),
     ("GET", "key-size", folders.key_size, "measure a key", FolderQuery, folders.KeySize),
     ("GET", "elements", elements, "list the elements of a collection", ElementsQuery, Elements),

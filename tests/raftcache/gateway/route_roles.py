@@ -16,6 +16,7 @@ READING = {
         f"GET /api/v1/browser/{name}"
         for name in ("folder", "folder-size", "key-size", "elements", "locks", "namespaces")
     ),
+    "GET /api/v1/browser/kept-keys",
     *(f"GET /api/v1/browser/{name}" for name in ("memory", "hot", "slow", "queues", "failed-jobs")),
 }
 WRITING_KEYS = {

@@ -234,6 +234,65 @@ def test_folders_are_listed_searched_and_deleted_after_a_question(page, cache):
     assert list(cache.keys()) == [b"users"]
 
 
+def test_delete_folder_names_queues_and_locks_and_keeps_them_unless_told(page, cache):
+    app = cache.namespace("app/")
+    app.queue("<b>mail").put("job")
+    app.lock("report").acquire()
+    kept = list(cache.keys())
+    app.set("page", "1")
+    button(page, "app/").click()
+
+    button(page, "Delete folder").click()
+    page.see("#confirm li", "Queues: app/<b>mail")
+    page.see("#confirm li", "Held locks: app/report")
+    page.tab.get_by_label("Delete these too").check()
+    answer(page, "Cancel")
+    button(page, "Delete folder").click()
+    answer(page, "Delete")
+    page.see("#browser .result", "Deleted 1 key of app/. Its queues, locks and jobs were kept.")
+    assert list(cache.keys()) == kept
+
+    button(page, "Delete folder").click()
+    page.tab.get_by_label("Delete these too").check()
+    answer(page, "Delete")
+    page.see("#browser .result", f"Deleted {len(kept)} keys")
+    assert cache.count() == 0
+
+
+def test_delete_folder_keeps_the_databases_with_jobs(page, cache):
+    push_job(cache, b"redis/0/celery")
+    push_job(cache, b"redis/1/recent")
+    push_job(cache, b"redis/15/mail")
+    button(page, "redis/").click()
+
+    button(page, "Delete folder").click()
+    page.see("#confirm li", "database 0, which holds jobs. Queues: celery")
+    page.see("#confirm li", "database 15, which holds jobs. Queues: mail")
+    assert "recent" not in page.text("#confirm")
+    answer(page, "Delete")
+
+    page.see("#browser .result", "Deleted 1 key")
+    assert list(cache.keys()) == [b"redis/0/celery", b"redis/15/mail"]
+
+
+def test_delete_folder_tells_a_queue_from_a_cache_in_the_same_database(page, cache):
+    push_job(cache, b"redis/0/celery")
+    push_job(cache, b"redis/0/tasks:mail")
+    cache.set("redis/0/page:1", "")
+    for name in ("redis/", "0/", "page:", "Delete folder"):
+        button(page, name).click()
+    answer(page, "Delete")
+    page.see("#browser .result", "Deleted 1 key")
+
+    for name in ("tasks:", "Delete folder"):
+        button(page, name).click()
+    page.see("#confirm li", "Queues: tasks:mail")
+    answer(page, "Delete")
+
+    page.see("#browser .result", "Deleted 0 keys")
+    assert list(cache.keys()) == [b"redis/0/celery", b"redis/0/tasks:mail"]
+
+
 def test_changes_are_shown_as_they_happen(page, cache):
     page.tab.get_by_role("switch", name="Watch changes").check()
 

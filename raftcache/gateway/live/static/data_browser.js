@@ -13,6 +13,8 @@ const ROWS = 100; // a page of a search is full with this many
 const TYPING_MS = 200;
 const CHANGES = 30;
 const PREVIEW = 80;
+const NAMES = 8; // of each kind, in the question before a folder is deleted
+const KEPT_KINDS = [["queue", "Queues"], ["lock", "Held locks"], ["other", "Other bound or pinned keys"]];
 
 export class DataBrowser {
   constructor(place, page) {
@@ -147,30 +149,62 @@ export class DataBrowser {
 
   async deleteFolder() {
     const { prefix, count: expected } = this;
-    const text = `All keys that begin with ${escaped(prefix)} will be deleted: ${count(expected)} at present, and any that clients add meanwhile. This can't be undone.`;
-    if (!(await this.page.confirm({ title: "Delete this folder?", text, action: "Delete" })) || this.page.refusal()) return;
     const say = (words, kind) => set(write(this.result, words), { class: `result ${kind}` });
     let deleted = 0;
     this.isDeleting = true;
     this.drawButtons();
     try {
+      const { kept, isWhole } = await this.findKept(prefix, (done) => say(`Looking for queues and locks: ${count(done)} of ${counted(expected, "key")}…`, ""));
+      say("", "");
+      const choice = await this.confirmDeletion(prefix, expected, kept);
+      if (!choice || this.page.refusal()) return;
       // Another client may write faster than this deletes.
-      let more = true;
+      let more = !(choice.keep && isWhole);
       while (more && deleted <= 2 * expected) {
         say(`Deleting: ${count(deleted)} of ${counted(expected, "key")}…`, "");
-        const part = await ask(this.page.access, "DELETE", "browser/folder", { query: { prefix } });
+        const part = await ask(this.page.access, "DELETE", "browser/folder", { query: { prefix, keep: choice.keep } });
         deleted += part.deleted;
         more = part.more;
       }
-      if (!more && this.editor.key && startsWith(this.editor.key, prefix)) this.editor.show(null, null);
-      if (!more && this.prefix === prefix) this.enter(prefix.subarray(0, prefix.subarray(0, -1).findLastIndex((byte) => SEPARATORS.includes(byte)) + 1));
-      say(`Deleted ${counted(deleted, "key")} of ${escaped(prefix)}${more ? ", but other clients have written more" : ""}.`, "good");
+      const stays = choice.keep && kept.length > 0;
+      if (!more && !stays && this.editor.key && startsWith(this.editor.key, prefix)) this.editor.show(null, null);
+      if (!more && !stays && this.prefix === prefix) this.enter(prefix.subarray(0, prefix.subarray(0, -1).findLastIndex((byte) => SEPARATORS.includes(byte)) + 1));
+      say(`Deleted ${counted(deleted, "key")} of ${escaped(prefix)}${more ? ", but other clients have written more" : ""}.${stays ? ` Its queues, locks and jobs were kept.` : ""}`, "good");
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
       say(`Stopped after ${error.isUnknown ? "at least " : ""}${counted(deleted, "key")}: ${error.messageAfter(deleted)}.`, "bad");
+    } finally {
+      this.isDeleting = false;
+      this.drawButtons();
+      this.poll.now();
     }
-    this.isDeleting = false;
-    this.poll.now();
+  }
+
+  /* Returns a line for each kind of keys that a deletion keeps, and whether that is the whole folder. */
+  async findKept(prefix, onProgress) {
+    const names = {};
+    let found = { next: "" };
+    for (let done = 0; found.next !== null; done += found.count) {
+      onProgress(done);
+      found = await ask(this.page.access, "GET", "browser/kept-keys", { query: { prefix, after: fromJson(found.next) } });
+      for (const [kind, name] of found.names) (names[kind] ??= new Set()).add(escaped(fromJson(name)).slice(0, PREVIEW));
+    }
+    const list = (kind) => [...names[kind]].slice(0, NAMES).join(", ") + (names[kind].size > NAMES ? ` and ${count(names[kind].size - NAMES)} more` : "");
+    const isWhole = found.enclosing_database in names;
+    const databases = isWhole ? [found.enclosing_database] : found.job_databases;
+    const kept = [
+      ...KEPT_KINDS.filter(([kind]) => names[kind]).map(([kind, title]) => `${title}: ${list(kind)}`),
+      ...databases.map((number) => `Its keys in Redis database ${number}, which holds jobs${names[number] ? `. Queues: ${list(number)}` : ""}`),
+    ];
+    return { kept, isWhole };
+  }
+
+  /* Resolves to whether queues and locks stay, or to null if the viewer cancels. */
+  async confirmDeletion(prefix, expected, kept) {
+    const all = element("input", { type: "checkbox" });
+    const text = `The folder ${escaped(prefix)} has ${counted(expected, "key")} at present. Deleting also removes any that clients add meanwhile, and can't be undone.${kept.length ? " These are kept:" : ""}`;
+    const details = [element("ul", {}, ...kept.map((line) => element("li", {}, line))), element("label", {}, all, "Delete these too, with their jobs and locks")];
+    return (await this.page.confirm({ title: "Delete this folder?", text, action: "Delete", details: kept.length ? details : [] })) ? { keep: !all.checked } : null;
   }
 
   startWatch() {

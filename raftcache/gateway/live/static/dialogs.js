@@ -3,11 +3,12 @@
 import { byId, write } from "./dom.js";
 
 /* Asks a question; resolves to whether the viewer has pressed the button named `action`. Without
-   an action, it only tells something. */
-export function confirm({ title, text, action = "" }) {
+   an action, it only tells something. `details` are elements that follow the text. */
+export function confirm({ title, text, action = "", details = [] }) {
   const dialog = byId("confirm");
   write(byId("confirm-title"), title);
   write(byId("confirm-text"), text);
+  byId("confirm-details").replaceChildren(...details);
   write(byId("confirm-no"), action ? "Cancel" : "Close").onclick = () => dialog.close();
   write(byId("confirm-yes"), action).onclick = () => dialog.close("yes");
   byId("confirm-yes").hidden = !action;

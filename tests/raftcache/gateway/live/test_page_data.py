@@ -8,9 +8,10 @@ import pytest
 
 from raftcache.client import Client, Set
 from raftcache.client.requests.members import client_name
-from raftcache.gateway.live import folders, locks, proof
+from raftcache.gateway.live import folders, kept_keys, locks, proof
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Running, Store
+from tests.support.job_keys import push_job
 from tests.support.redis_gateway import single_node
 from tests.support.waiting import BOUND_S
 
@@ -133,7 +134,7 @@ def test_browsing_does_not_count_as_a_use_of_a_key(running, cache):
     cache.set("a/b", "1", ttl=3_600, sliding=True)
     before = cache.status()["counts"]
 
-    for name in ("folder", "folder-size", "key-size", "locks", "namespaces"):
+    for name in ("folder", "folder-size", "key-size", "locks", "namespaces", "kept-keys"):
         browse(running, name, prefix="a/b")
 
     assert cache.status()["counts"] == before
@@ -148,6 +149,52 @@ def test_a_folder_is_deleted_in_parts_and_nothing_else(running, cache, monkeypat
     assert parts == [{"deleted": 2, "more": True}, {"deleted": 3, "more": False}]
     assert running.ask("DELETE", "/api/v1/browser/folder").status == 400
     assert list(cache.keys()) == [b"a", b"a0"]
+
+
+def test_queues_and_locks_of_a_folder_are_named_and_kept(running, cache, monkeypatch):
+    monkeypatch.setattr(kept_keys, "PAGE_KEYS", 1)
+    app = cache.namespace("app/")
+    app.queue("mail").put_many(["job"] * 6)
+    app.set("leader", "", bind=True)
+    with app.lock("a/b"):
+        before = list(cache.keys())
+        fill(cache, ["app/page", "app/queue/z"])
+
+        found = pages(running, "kept-keys", prefix="app/")
+        deleted = browse(running, "folder", "DELETE", prefix="app/", keep="true")
+
+        assert {tuple(name) for page in found for name in page["names"]} == {
+            ("other", "app/leader"),
+            ("lock", "app/a/b"),
+            ("queue", "app/mail"),
+        }
+        assert (deleted, list(cache.keys())) == ({"deleted": 2, "more": False}, before)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "databases", "deleted"),
+    [("redis/", [0], 1), ("redis/0/", [0], 0), ("redis/0/rq:", [0], 0), ("redis/0/page:", [], 1)],
+)
+def test_a_folder_with_jobs_of_a_library_is_kept(running, cache, prefix, databases, deleted):
+    fill(cache, ["redis/0/page:1", "redis/1/page:1"])
+    push_job(cache, b"redis/0/rq:queue:mail")
+
+    found = browse(running, "kept-keys", prefix=prefix)
+
+    assert found["job_databases"] == databases
+    assert found["names"] == [[0, "rq:queue:mail"]] * len(databases)
+    assert browse(running, "folder", "DELETE", prefix=prefix, keep="true")["deleted"] == deleted
+    assert cache.count("redis/0/rq:") == 1
+
+
+@pytest.mark.parametrize("prefix", ["redis/", "redis/1/"])
+def test_deletion_that_keeps_jobs_obeys_its_fence(running, cache, prefix):
+    fill(cache, ["redis/1/page"])
+    push_job(cache, b"redis/0/celery")
+    query = f"prefix={prefix}&keep=true&fence_key=lost&fence_create_rev=1"
+
+    assert running.ask("DELETE", f"/api/v1/browser/folder?{query}").status == 412
+    assert cache.count() == 2
 
 
 def test_locks_are_listed_with_their_clients_in_order_of_arrival(running, cache):
