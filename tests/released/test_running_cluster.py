@@ -109,6 +109,18 @@ def test_released_cluster_supports_node_and_membership_commands(shell):
     assert shell("get", "greeting")[1] == "hello\n"
 
 
+@pytest.mark.parametrize("release", [SUPPORTED_RELEASES[0], SUPPORTED_RELEASES[-1]])
+@pytest.mark.parametrize("yaml", ["base_port: auto\nnodes: 1\n" + JOB_DATABASE], ids=["jobs"])
+def test_clear_and_import_keep_the_jobs_of_released_nodes(shell, yaml):
+    (file := shell.folder / "keys.csv").write_text("key,value\nredis/0/job,old\n")
+    with Client.local(shell.folder, timeout=BOUND_S) as cache:
+        cache.set_many({"redis/0/job": "new", "redis/1/page": ""})
+
+        shell.document("import", str(file), code=1)
+
+        assert (cache.clear(), cache.get("redis/0/job")) == (2, b"new")
+
+
 @pytest.mark.parametrize("release", SUPPORTED_RELEASES[-1:])
 def test_released_nodes_get_the_rules_of_overlapping_faults(shell):
     cluster = Cluster.at(shell.folder / "cluster.yaml")

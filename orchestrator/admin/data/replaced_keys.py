@@ -1,15 +1,11 @@
 """Counts the existing keys that an import replaces, and warns about keys in job databases."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 
-from raftcache.client.requests import specs
-from raftcache.common.formats.redis_databases import job_databases_of
-from raftcache.errors import Unsupported
 from raftcache.operations import REDIS_PREFIXES
 
 from ...display import counted, shorten
-from ...errors import UsageError
 from .client import OneShotClient
 
 
@@ -44,12 +40,10 @@ class ReplacedKeys:
         ]
 
 
-def read_job_databases(client: OneShotClient) -> list[int]:
-    """Return the job databases of a running cluster, which may differ from its cluster.yaml."""
-    try:
-        reply = client.send(specs.ask("redis_list"))
-    except UsageError as error:
-        if not isinstance(error.__cause__, Unsupported):
-            raise
-        return []  # Compatibility with 0.2.0: its nodes have no job databases.
-    return job_databases_of(reply.get("never_evict", ()))
+def read_job_databases(client: OneShotClient, candidates: Container[int]) -> list[int]:
+    """Return those of some databases that hold jobs in the running cluster."""
+    return [
+        number
+        for number, start in enumerate(REDIS_PREFIXES)
+        if number in candidates and client.has_jobs(start)
+    ]

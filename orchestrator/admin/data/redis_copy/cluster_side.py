@@ -1,6 +1,6 @@
 """Reads and writes the Redis databases of a cluster, using the code for file export and import."""
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -51,19 +51,16 @@ class ClusterReader:
 class SizeLimits:
     """Finds out which values the running cluster accepts."""
 
-    def __init__(self, client: OneShotClient, job_databases: Container[int]) -> None:
+    def __init__(self, client: OneShotClient) -> None:
         self._client = client
-        self._job_databases = job_databases
         self._accepted_bytes = 0
         self._refused_bytes = VALUE_BYTES_MAX + 1
 
     def accepts(self, database: int, name: bytes, size: int) -> bool:
         """Return whether a value of this size can be written to a key.
 
-        In a job database, ``limits.request`` must also leave room for what the guard adds.
+        ``limits.request`` must also leave room for what the guard adds.
         """
-        if database not in self._job_databases:
-            return self._accepts_size(size)
         key = REDIS_PREFIXES[database] + name
         padding = [key] * (_GUARDED_KEY_MENTIONS - 1) + [bytes(_GUARDED_EXTRA_BYTES)]
         if self._accepts_size(size + len(key) + sum(map(len, padding))):
@@ -84,13 +81,13 @@ class SizeLimits:
 class ClusterWriter:
     """Replaces existing keys, and applies each write once, also across a failover.
 
-    ``guards`` has the guard of each job database.
+    ``guards`` has the guard of each destination.
     """
 
     def __init__(
         self, client: OneShotClient, session: Session, guards: Mapping[int, JobGuard]
     ) -> None:
-        self.replaced = ReplacedKeys(guards)
+        self.replaced = ReplacedKeys(number for number in guards if guards[number].has_jobs)
         self._guards = guards
         self._client = client
         self._session = session
@@ -98,7 +95,7 @@ class ClusterWriter:
     def write(self, database: int, rows: list[Row]) -> list[bytes]:
         """Write rows, overwriting any existing keys that no guard protects."""
         renamed = [replace(row, key=REDIS_PREFIXES[database] + row.key) for row in rows]
-        transact = self._guards[database].apply if database in self._guards else None
-        importer = Importer(self._client, lambda: renamed, ProgressNotes(), self.replaced, transact)
+        notes = ProgressNotes()
+        importer = Importer(self._client, lambda: renamed, notes, self.replaced, self._guards)
         importer.write_in(self._session)
         return []

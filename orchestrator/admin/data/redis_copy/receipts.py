@@ -1,11 +1,12 @@
-"""Names the receipts of an import, which record the source of the keys in a job database.
+"""Names the receipts of an import, which record the source of the keys in a Redis database.
 
 A receipt is the empty key ``redis/imported/DESTINATION/SOURCES/SERVER_IDS/RANDOM~pinned``. If its
-batch ends within a collection, a digest of that key follows ``RANDOM``.
+batch ends within a collection, a digest of that key follows ``RANDOM``. A file has a digest of its
+content in the place of ``SERVER_IDS``.
 """
 
+import re
 import secrets
-import socket
 from collections.abc import Iterable
 from hashlib import sha256
 from typing import Final
@@ -13,25 +14,14 @@ from typing import Final
 from raftcache.common.formats.redis_databases import RECEIPTS_PREFIX
 from raftcache.operations import PINNED_SUFFIX
 
-from .server import RedisServer
-
-_LOOPBACK_HOSTS: Final = {"localhost", "127.0.0.1", "[::1]"}
+_NAME: Final = re.compile(rb"(1[0-5]|\d)/(\d+(?:,\d+)*)/([^/]+)/")
 
 
-def read_server_ids(server: RedisServer) -> set[bytes]:
-    """Return short digests of the facts that identify a server. One equal digest is enough.
-
-    The address outlasts a restart, and needs no ``INFO``. The run ID is the same at each address of
-    the server, and the replication ID is also that of its replicas.
-    """
-    host = server.address.host.lower()
-    facts = (
-        f"{socket.gethostname() if host in _LOOPBACK_HOSTS else host}:{server.address.port}",
-        server.info("server").get("run_id", ""),
-        server.info("replication").get("master_replid", ""),
-    )
-    # A hosted server may report zeros instead of an ID.
-    return {sha256(fact.encode()).hexdigest()[:8].encode() for fact in facts if fact.strip("0")}
+def origin_of(receipt: bytes) -> tuple[int, list[int], set[bytes]]:
+    """Return the destination, the source databases and the server IDs; no IDs if it has none."""
+    if not (found := _NAME.match(receipt, len(RECEIPTS_PREFIX))):
+        return 0, [], set()
+    return int(found[1]), list(map(int, found[2].split(b","))), set(found[3].split(b","))
 
 
 def is_unfinished(key: bytes, receipt: bytes) -> bool:
@@ -44,11 +34,11 @@ def _end_for(unfinished_key: bytes) -> bytes:
 
 
 class ReceiptNames:
-    """The names of the receipts for a copy from some databases of a server to a job database."""
+    """The names of the receipts for a copy from some databases of a server to one database."""
 
     def __init__(self, server_ids: set[bytes], sources: Iterable[int], destination: int) -> None:
         self.prefix = RECEIPTS_PREFIX + b"%d/" % destination
-        """The prefix of all receipts of the job database, whatever their source is."""
+        """The prefix of all receipts of the destination, whatever their source is."""
         self._origin = {b"%d" % source for source in sources}, server_ids
 
     def new_name(self, unfinished_key: bytes | None) -> bytes:
@@ -59,8 +49,6 @@ class ReceiptNames:
 
     def has_same_source(self, name: bytes) -> bool:
         """Return whether a receipt is from this server, and from one of these databases."""
-        *origin, _ = name.removeprefix(self.prefix).split(b"/")
-        return len(origin) == len(self._origin) and all(
-            ours.intersection(theirs.split(b","))
-            for ours, theirs in zip(self._origin, origin, strict=True)
-        )
+        _, sources, server_ids = origin_of(name)
+        our_sources, our_ids = self._origin
+        return bool(our_ids & server_ids) and any(b"%d" % one in our_sources for one in sources)

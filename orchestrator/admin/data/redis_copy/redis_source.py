@@ -1,7 +1,9 @@
 """Selects the databases and keys to import from Redis, and checks them against our limits."""
 
 import re
+import socket
 from collections.abc import Callable
+from hashlib import sha256
 from typing import Final
 
 from raftcache.limits import KEY_BYTES_MAX
@@ -30,6 +32,7 @@ LARGE_VALUE: Final = Problem(
     "value_too_large",
     "keys with a value or an element above limits.value or limits.request can't be copied",
 )
+_LOOPBACK_HOSTS: Final = {"localhost", "127.0.0.1", "[::1]"}
 _PROBED_DATABASES_MAX: Final = 1_024
 
 
@@ -128,3 +131,19 @@ class RedisSource:
             self._findings.unknown(Check.DATABASES)
             advice = "allow the user SELECT and INFO, or name one database in the URL"
             self._findings.add(HIDDEN_DATABASE, None, b"databases from %d on" % first, advice)
+
+
+def read_server_ids(server: RedisServer) -> set[bytes]:
+    """Return short digests of the facts that identify a server. One equal digest is enough.
+
+    The address outlasts a restart, and needs no ``INFO``. The run ID is the same at each address of
+    the server, and the replication ID is also that of its replicas.
+    """
+    host = server.address.host.lower()
+    facts = (
+        f"{socket.gethostname() if host in _LOOPBACK_HOSTS else host}:{server.address.port}",
+        server.info("server").get("run_id", ""),
+        server.info("replication").get("master_replid", ""),
+    )
+    # A hosted server may report zeros instead of an ID.
+    return {sha256(fact.encode()).hexdigest()[:8].encode() for fact in facts if fact.strip("0")}

@@ -35,7 +35,7 @@ DESTINATION_DIFFERS: Final = Problem(
     names_all=False,
 )
 
-_TOLERANCE_SECONDS: Final = 2.0
+TOLERANCE_SECONDS: Final = 2.0
 """By how much the expiry of two equal keys may differ, if nothing has stalled."""
 _STALL_SECONDS: Final = 0.5
 
@@ -76,7 +76,7 @@ class Transfer:
         self._copied = Ledger(scratch, "copied")
         self._findings = findings
         self._notes = notes
-        self._tolerance = _TOLERANCE_SECONDS
+        self._tolerance = TOLERANCE_SECONDS
         self._last_chunk_at = time.monotonic()
         # A longer time to live is read as the maximum each time, so its deadline seems to move.
         self._latest_deadline = self._last_chunk_at + TTL_MS_MAX / 1_000

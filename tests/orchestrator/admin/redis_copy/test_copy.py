@@ -120,7 +120,7 @@ def test_everything_that_is_not_copied_is_named(shell, source, cache):
         "name_conflict": ["twice"],
         "no_database": ["database 16"],
     }
-    assert (cache.count(), cache.get("redis/0/twice")) == (5, b"first")
+    assert (cache.count("redis/0/"), cache.get("redis/0/twice")) == (5, b"first")
 
 
 def test_comparison_says_which_side_has_changed(shell, source, cache, monkeypatch):
@@ -189,8 +189,7 @@ def test_second_import_names_a_key_that_the_source_has_deleted(shell, source):
     source.run("RPUSH celery task", "SET other 1")
     shell.document("import", source.url)
     source.run("DEL celery")
-    [warning] = shell.document("import", source.url)["warnings"]
-    assert "such as 'celery'" in warning
+    assert problems(shell.document("import", source.url, code=1)) == {"keys_remain": ["celery"]}
 
 
 def test_refused_write_keeps_the_old_collection(shell, source, target):
@@ -204,7 +203,7 @@ def test_refused_write_keeps_the_old_collection(shell, source, target):
 def test_url_and_prefix_select_keys(shell, source, cache):
     source.run("SET a*0 1", "SELECT 1", "MSET a*1 1 ab 1")
     shell.document("import", f"{source.url}/1", "--prefix", "a*")
-    assert (cache.count(), cache.get("redis/1/a*1")) == (1, b"1")
+    assert [key for key in cache.keys() if b"/imported/" not in key] == [b"redis/1/a*1"]  # noqa: SIM118
 
 
 @pytest.mark.parametrize(

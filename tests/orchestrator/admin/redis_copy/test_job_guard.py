@@ -158,7 +158,7 @@ def test_keys_of_other_databases_are_replaced_and_counted(shell, source, site, c
     assert code == 0
     assert "; replaced 2 existing keys" in out
     assert "warning" not in out
-    assert cache.count() == len(WRITES)
+    assert cache.count("redis/0/") == len(WRITES)
 
 
 def test_import_replaces_its_own_keys_after_the_source_has_changed(shell, source, target, cache):
@@ -188,7 +188,10 @@ def test_repeated_import_shortens_queues_only_with_force(shell, source, site, ca
 
     for options in ((), ("--dry-run",)):
         report = shell.document("import", source.url, *TO_JOBS, *options, code=1)
-        assert problems(report) == {"queue_shorter": ["list", "long", "retyped", "stream", "zset"]}
+        assert problems(report) == {
+            "queue_shorter": ["list", "long", "retyped", "stream", "zset"],
+            "keys_remain": ["gone"],
+        }
     _, out, _ = shell("import", source.url, *TO_JOBS)
 
     assert "2 elements in the cluster, 1 at the source" in out
@@ -406,23 +409,155 @@ def test_more_keys_than_fit_into_one_transaction_are_guarded(shell, source, site
     assert problems(report) == {"job_key_exists": ["998"]}
 
 
-def test_file_replaces_keys_and_warns_about_job_databases(shell, source, site, tmp_path):
-    source.run("RPUSH queue old", "SELECT 1", "MSET page 1 added 1")
+def test_jobs_are_protected_in_a_database_that_no_setting_names(shell, source, site):
+    source.run("RPUSH mail old", "SADD shop_kombu.binding.mail mail", "SELECT 1", "SET page old")
+    for _ in range(2):
+        shell.document("import", source.url)
+    site.run("SELECT 1", "SET page new", "SELECT 0", "RPUSH mail new")
+
+    for options in ((), ("--dry-run",)):
+        report = shell.document("import", source.url, *options, code=1)
+        assert problems(report) == {"job_key_exists": ["mail"]}
+    assert site.strings("LRANGE", "mail", 0, -1) == [b"old", b"new"]
+
+
+@pytest.mark.parametrize("database", [0, 15])
+@pytest.mark.parametrize("is_emptied", [False, True])
+def test_keys_that_the_source_has_lost_fail_an_import_until_force_deletes_them(
+    shell, source, site, database, is_emptied
+):
+    command = "import", source.url, "--map-db", f"0:{database}"
+    source.run("SET login 1 EX 3600", "RPUSH payouts job", "MSET changed 1 other 1")
+    shell.document(*command)
+    source.run("DEL login payouts changed", *["DEL other"] * is_emptied)
+    site.run(f"SELECT {database}", "MSET changed 2 new 1")
+    gone = sorted(["login", "payouts", *["other"] * is_emptied])
+
+    for options in (("--dry-run",), (), ()):
+        assert problems(shell.document(*command, *options, code=1)) == {"keys_remain": gone}
+    predicted = shell.document(*command, "--force", "--dry-run")
+    assert site.ask("DBSIZE") == b":5\r\n"
+    report = shell.document(*command, "--force")
+
+    assert any(f"would delete {len(gone)} keys" in text for text in predicted["warnings"])
+    assert any(f"deleted {len(gone)} keys" in text for text in report["warnings"])
+    assert set(site.strings("KEYS", "*")) == {b"changed", b"new", *[b"other"] * (not is_emptied)}
+    shell.document(*command)
+
+
+def test_only_selected_keys_of_the_same_source_count_as_remaining(shell, source, target, cache):
+    target.run("SET of-another-server 1")
+    source.run("MSET a:1 1 b:1 1", "SELECT 1", "MSET c:1 1 c:2 1", "SELECT 2", "SET d:1 1")
+    shell.document("import", target.url)
+    shell.document("import", source.url, "--map-db", "1:0")
+    source.run("DEL d:1", "SELECT 0", "DEL b:1")
+
+    shell.document("import", f"{source.url}/1", "--map-db", "1:0", "--prefix", "c:1")
+    shell.document("import", source.url, "--prefix", "a:")
+    first = shell.document("import", f"{source.url}/0", code=1)
+    elsewhere = shell.document("import", source.url, *TO_JOBS, "--map-db", "2:3", code=1)
+
+    assert problems(first) == {"keys_remain": ["b:1"]}
+    assert problems(elsewhere) == {"keys_remain": ["b:1", "d:1"]}
+    cache.delete_range(RECEIPTS_PREFIX)
+    shell.document("import", source.url, "--prefix", "b:")
+
+
+def test_remaining_key_that_a_client_changes_meanwhile_is_not_deleted(
+    shell, source, site, monkeypatch
+):
+    source.run("RPUSH queue job")
     shell.document("import", source.url, *TO_JOBS)
-    file = str(tmp_path / "keys.jsonl")
-    assert shell.document("export", file)["keys"] == 3  # without the receipt
-    site.run("RPUSH queue new", "SELECT 1", "DEL added")
+    source.run("DEL queue")
+    send_once = OneShotClient.send_once
 
-    code, out, err = shell("import", file)
-    report = shell.document("import", file)
+    def push_first(*arguments):
+        site.run("RPUSH queue new")
+        return send_once(*arguments)
 
-    assert code == 0
-    assert "imported 3 keys; replaced 2 existing keys" in out
-    assert "warning: replaced 1 key in job database 15, such as 'queue'" in err
-    assert (report["replaced"], len(report["warnings"])) == (3, 1)
-    assert problems(shell.document("import", source.url, *TO_JOBS, code=1)) == {
-        "job_key_exists": ["queue"]
-    }
+    monkeypatch.setattr(OneShotClient, "send_once", push_first)
+    shell.document("import", source.url, *TO_JOBS, "--force")
+
+    assert site.strings("LRANGE", "queue", 0, -1) == [b"job", b"new"]
+
+
+@pytest.fixture(params=[0, 15])
+def exported(request, shell, site, cache, tmp_path):
+    """A file with a long queue of Celery and other keys. ``site`` uses the queue's database."""
+    site.run("SELECT 1", "SET page old", f"SELECT {request.param}")
+    site.run(("RPUSH", "celery", *(b"%0300d" % job for job in range(LONG))), "SET result old")
+    cache.set("native", "old")
+    file = tmp_path / "keys.jsonl"
+    shell.document("export", str(file))
+    cache.delete_range("")
+    return file
+
+
+@pytest.mark.parametrize("options", [(), ("--dry-run",)])
+def test_file_replaces_the_jobs_of_clients_only_with_force(shell, site, cache, exported, options):
+    site.run("RPUSH celery new")
+    before = revisions(cache)
+
+    code, _, err = shell("import", str(exported), *options)
+
+    assert code == 1
+    for text in ("nothing was imported", "1 key", "/celery'", "--force"):
+        assert text in err
+    assert revisions(cache) == before
+    [warning] = shell.document("import", str(exported), "--force", *options)["warnings"]
+    assert ("would replace 1 key" if options else "replaced 1 key in job database") in warning
+    assert site.ask("LLEN", "celery") == b":%d\r\n" % (1 if options else LONG)
+
+
+def test_file_of_strings_does_not_replace_a_queue(shell, site, tmp_path):
+    site.run("SELECT 0", "RPUSH mail job", "SADD shop_kombu.binding.mail mail")
+    (file := tmp_path / "keys.csv").write_text("key,value\nredis/0/mail,text\n")
+
+    shell.document("import", str(file), code=1)
+
+    assert site.strings("LRANGE", "mail", 0, -1) == [b"job"]
+
+
+def test_same_file_replaces_its_unchanged_keys_and_caches(
+    shell, site, cache, exported, monkeypatch
+):
+    with monkeypatch.context() as patch:
+        before_transaction(patch, 3, interrupt)  # The first one is too large, and is split.
+        shell.document("import", str(exported), code=2)
+    assert site.ask("EXISTS", "celery", "result") == b":1\r\n"
+    shell.document("import", str(exported))
+    receipts = cache.count(RECEIPTS_PREFIX)
+    cache.set_many({"native": "new", "redis/1/page": "new"})
+
+    assert shell.document("import", str(exported))["replaced"] == 4
+    assert cache.count(RECEIPTS_PREFIX) == receipts
+    assert cache.count(RECEIPTS_PREFIX + b"1/") == 0
+    other = exported.with_name("other.jsonl")
+    other.write_text(exported.read_text().replace("old", "other"))
+    shell.document("import", str(other), code=1)
+    site.run("LPOP celery")
+    shell.document("import", str(exported), code=1)
+
+
+def test_job_that_a_client_adds_during_the_import_of_a_file_is_kept(
+    shell, site, exported, monkeypatch
+):
+    before_transaction(monkeypatch, 1, lambda: site.run("RPUSH celery new"))
+
+    code, _, err = shell("import", str(exported))
+
+    assert code == 1
+    assert "a client has written celery" in err
+    assert site.strings("LRANGE", "celery", 0, -1) == [b"new"]
+
+
+def test_file_may_repeat_a_key_of_a_job_database(shell, cache, tmp_path):
+    lines = ["key,value", "redis/15/a,1", "redis/15/a,2", "native,1", "redis/15/a,3"]
+    (file := tmp_path / "keys.csv").write_text("\n".join(lines) + "\n")
+
+    shell.document("import", str(file))
+
+    assert cache.get("redis/15/a") == b"3"
 
 
 def test_dry_run_without_a_cluster_says_that_it_could_not_check(source, tmp_path, monkeypatch):
