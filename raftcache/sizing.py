@@ -54,6 +54,11 @@ def usage_table_bytes(eviction: Eviction, cache_bytes: int) -> int:
     return min(max(cache_bytes // 8, MIB), 512 * MIB) if eviction.endswith("lfu") else 0
 
 
+def floor_bytes(cache_bytes: int) -> int:
+    """Return the size below which eviction spares keys that may be locks (``node.memory``)."""
+    return cache_bytes // 10
+
+
 class Sizing(msgspec.Struct, frozen=True, kw_only=True):
     """The settings that determine the size of a node."""
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 
 from raftcache.common.text.program import PROGRAM
 from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
+from raftcache.sizing import floor_bytes
 from raftcache.status import Status
 
 from ..admin.observe.view import ClusterView
@@ -91,7 +92,7 @@ def describe_excess(view: ClusterView) -> list[str]:
     if evictable is None or excess <= 0:
         return []
     above = f"the data is {format_size(excess)} above cache.max_bytes"
-    if evictable < excess:
+    if evictable < excess or evictable <= floor_bytes(leader.sizes.bytes_max or 0):
         few = f"too few keys may be evicted ({format_size(evictable)})"
         return [f"{above}, and {few}:  {PROGRAM} inspect memory"]
     return [f"{above}: keys are evicted in the background"]

@@ -435,6 +435,7 @@ class Server(NodeContext):
             self.limits = self._settings_file.renew(self.limits, self.now_ms)
         self._check_restore()
         self.maintenance.on_tick()
+        self._quota.follow_limit()
         time = self.maintenance.time
         if time.is_active():
             self._quota.save_job_reserves(time.propose)

@@ -6,6 +6,7 @@
 - ``ledger`` accounts for unapplied entries, and ``assumptions`` for the sizes that they rely on.
 - ``evictor`` frees memory for the quota. It draws a sample from ``evictable_keys``, and
   ``key_usage`` orders the sample, with ``eviction_lru`` or ``eviction_lfu``.
+- ``short_lived_keys`` and ``unevictable_writes`` say which keys and writes the floor applies to.
 
 Terms, all in bytes:
 
@@ -15,6 +16,9 @@ Terms, all in bytes:
 - *free*: the limit, less the data and the effect of the entries that are not yet applied.
 - *evictable*: the keys that the policy may evict, except for *kept* keys, which a write names or
   reuses. That write may remove a key's deadline or change its size.
+- *floor*: a tenth of the limit. While the evictable keys take less, they may be mostly locks and
+  logins, so a write of keys that can't be evicted evicts nothing. While the short-lived keys take
+  less, no write evicts them. The floor reserves nothing: any write may use free memory.
 - *reserve*: memory above a limit. Locks, claims of jobs and consumers share one reserve, and
   workers have another (``job_reserve``).
 """

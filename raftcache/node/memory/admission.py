@@ -9,6 +9,7 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from raftcache.operations import JobWrite
+from raftcache.sizing import floor_bytes
 from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
 from raftcache.store.model.commands import Command, keys_of
 
@@ -46,7 +47,9 @@ class Write(msgspec.Struct):
     job_room: int = 0
     """What this kind of write may add to the job databases, ignoring unapplied entries."""
     evictable: int = 0
-    """Measured only if the free memory is not enough."""
+    """Measured only if the free memory is not enough. It does not include ``spared``."""
+    spared: int = 0
+    """What the floor keeps from being evicted for this write. Measured only if that matters."""
     lock_room: int = 0
     worker_room: int = 0
     """What each reserve has left for the write. Measured only if evictions are not enough."""
@@ -192,7 +195,8 @@ def _by_net_growth(write: Write, ledger: Ledger) -> Decision:
             reused = {key for key, change in changes.items() if change < 0}
         elif may_free(command, store) or ledger.dry_runs.effect_of(command, store).growth < growth:
             return Wait("earlier_writes")
-    return _by_growth(growth, ledger.evictable_bytes(command, reused), ledger, reused)
+    evictable = max(0, ledger.evictable_bytes(command, reused) - write.spared)
+    return _by_growth(growth, evictable, ledger, reused)
 
 
 def _by_growth(
@@ -203,7 +207,9 @@ def _by_growth(
     if missing <= 0:
         return Admit("fits", growth, reused)
     if missing <= evictable:
-        return Admit("evicts", growth, reused, evict_bytes=min(evictable, growth - ledger.free))
+        # A write also evicts for the data above the limit, but only down to the floor.
+        above_floor = max(missing, evictable - floor_bytes(ledger.node.limits.cache_bytes))
+        return Admit("evicts", growth, reused, evict_bytes=min(above_floor, growth - ledger.free))
     if missing <= evictable + ledger.pending_evictable:
         return Wait("earlier_writes")
     return Refuse("cache", growth)

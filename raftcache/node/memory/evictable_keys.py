@@ -61,18 +61,19 @@ class EvictableKeys:
         self._staged[number].update()
         return self._staged[number]
 
-    def lists(self, skipped: Iterable[StagedKeys] = ()) -> tuple[list[list[bytes]], int]:
-        """Return lists with all evictable keys and maybe others, and the length of them all.
-
-        The lists may lack the keys in ``skipped``.
-        """
+    def unstaged(self, skipped: Iterable[StagedKeys]) -> OrderedKeys | None:
+        """Return the evictable keys that a transaction has not staged, if they are rare."""
         for staged in skipped:
             evictable = self._node.store.keyspace.table.count_evictable(timed=self.is_volatile)
             is_sparse = evictable - len(staged.sizes) < SHARE_MIN * evictable
             if staged.unstaged is None and is_sparse:
                 staged.index_unstaged(self.lists()[0])
             if staged.unstaged is not None:
-                return staged.unstaged.parts(), len(staged.unstaged)
+                return staged.unstaged
+        return None
+
+    def lists(self) -> tuple[list[list[bytes]], int]:
+        """Return lists with all evictable keys and maybe others, and the length of them all."""
         if self._index is not None and self._cursor is None:
             return self._index.parts(), len(self._index)
         keyspace = self._node.store.keyspace

@@ -12,6 +12,9 @@ from raftcache.operations import PINNED_SUFFIX
 from raftcache.settings import JOB_SHARE_SETTING, Limits
 from raftcache.store.state.keyspace import Keyspace
 
+SPARED_KEYS: Final = (
+    "The last evictable keys take less than a tenth of the cache, and are spared as possible locks"
+)
 _DRAIN_JOBS: Final = "Start more workers, remove finished jobs and results"
 
 

@@ -34,6 +34,8 @@ class StagedKeys:
         self.size_bytes = 0
         self.unstaged: OrderedKeys | None = None
         """All other evictable keys, once they are too rare to be found by sampling."""
+        self.has_unevictable = ((0, 0), False)
+        """Caches ``stages_unevictable_key`` for a number of staged keys and their growth."""
 
     def update(self) -> None:
         """Examine the keys that were staged since the last call. For a new leader, that is all."""

@@ -146,7 +146,7 @@ CONDITION_BUGS = (
         "lets a key go that the same entry writes",
         "a condition does not fail for want of room",
         Edit(f"{_ROOM}.choose", "key not in kept", "True"),
-        Edit(f"{_ROOM}._sample", "filterfalse(kept.__contains__, keys)", "keys"),
+        Edit(f"{_ROOM}._sample", "each[2] not in kept", "True"),
         world="full_cache",
     ),
     bug(

@@ -26,11 +26,17 @@ def test_nodes_on_other_hosts_are_compared_with_each_other():
 
 
 @pytest.mark.parametrize(
-    ("used", "said"), [(100, []), (110, ["in the background"]), (111, ["too few keys"])]
+    ("used", "evictable", "said"),
+    [
+        (100, 11, []),
+        (111, 11, ["in the background"]),
+        (112, 11, ["too few keys"]),
+        (101, 10, ["too few keys"]),
+    ],
 )
-def test_data_above_the_limit_is_explained(used, said):
+def test_data_above_the_limit_is_explained(used, evictable, said):
     status = {
-        "sizes": {"bytes": used, "bytes_max": 100, "evictable_bytes": 10},
+        "sizes": {"bytes": used, "bytes_max": 100, "evictable_bytes": evictable},
         "settings": {"cache_bytes": 100},
     }
 

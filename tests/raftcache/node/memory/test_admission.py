@@ -38,6 +38,7 @@ from raftcache.store.model import commands as c
 from tests.raftcache.store.elements import Store
 
 CACHE_BYTES = 80_000
+FLOOR = CACHE_BYTES // 10
 HALF_RESERVE = reserve_bytes(CACHE_BYTES) // 2
 QUEUE = b"queue/mail/"
 
@@ -74,7 +75,8 @@ TABLE = [
     (SET, {"free": -1, "growth": 0}, Admit("fits", 0)),
     (SET, {"free": 1, "evictable": N - 1}, Admit("evicts", N, evict_bytes=N - 1)),
     (SET, {"evictable": N - 1}, FULL),
-    (SET, {"free": -5, "evictable": 9 * N}, Admit("evicts", N, evict_bytes=N + 5)),
+    (SET, {"free": -5, "evictable": FLOOR + 9 * N}, Admit("evicts", N, evict_bytes=N + 5)),
+    (SET, {"free": -5, "evictable": FLOOR + N + 2}, Admit("evicts", N, evict_bytes=N + 2)),
     (SET, {"free": -5, "evictable": N}, Admit("evicts", N, evict_bytes=N)),
     (SET, {"added": N}, BEHIND),
     (SET, {"added": N - 1}, FULL),

@@ -57,9 +57,9 @@ def work_of_steps(store, ops):
     return [count_calls(partial(execute, part)) for part in parts]
 
 
-def assert_level(work):
+def assert_level(work, factor=2):
     """Compare the last steps with the first steps. An index that is built later may double them."""
-    assert sum(work[-15:]) < 2 * sum(work[1:16]), work
+    assert sum(work[-15:]) < factor * sum(work[1:16]), work
 
 
 @pytest.mark.slow
@@ -82,7 +82,8 @@ def test_steps_that_enlarge_nearly_all_keys_of_a_full_cache(policy):
     store_all(store, sets(b"redis/0/", range(KEYS // 4), 1))
     limited(store, eviction=policy, cache_bytes=store.keyspace.data_bytes)
 
-    assert_level(work_of_steps(store, sets(b"redis/15/", range(KEYS), 50)))
+    # Beside the sample of the index, a sample of all keys estimates the short-lived keys.
+    assert_level(work_of_steps(store, sets(b"redis/15/", range(KEYS), 50)), factor=3)
     step(store, "commit")
     assert store.keyspace.data_bytes <= store.server.limits.cache_bytes
     assert list(store.values.values()).count(bytes(50)) == KEYS

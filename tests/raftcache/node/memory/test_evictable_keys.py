@@ -15,11 +15,11 @@ from raftcache.settings import LimitSettings
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
 
-HOUR_MS = 3_600_000
+DAY_MS = 86_400_000
 PROTECTED = {
     "pinned": lambda name: c.Set(name + b"~pinned", b""),
-    "bound": lambda name: c.SetWithOptions(name, b"", HOUR_MS, False, 1),
-    "prefix": lambda name: c.SetExpiring(b"jobs:" + name, b"", HOUR_MS),
+    "bound": lambda name: c.SetWithOptions(name, b"", DAY_MS, False, 1),
+    "prefix": lambda name: c.SetExpiring(b"jobs:" + name, b"", DAY_MS),
 }
 
 
@@ -30,9 +30,9 @@ def apply(store, *commands):
 def filled(policy, kind, count):
     """Return a node whose 20 evictable keys are spread among this many protected ones."""
     store = StateMachine()
-    apply(store, c.RaiseVersion(c.COMMAND_VERSION), c.OpenSession(HOUR_MS))
+    apply(store, c.RaiseVersion(c.COMMAND_VERSION), c.OpenSession(DAY_MS))
     apply(store, *[PROTECTED[kind](b"%05d" % number) for number in range(count)])
-    apply(store, *[c.SetExpiring(b"%05d/" % n, b"", HOUR_MS) for n in range(0, count, count // 20)])
+    apply(store, *[c.SetExpiring(b"%05d/" % n, b"", DAY_MS) for n in range(0, count, count // 20)])
     limits = LimitSettings(cache_bytes=store.data_bytes, eviction=policy, never_evict=("jobs:",))
     raft = SimpleNamespace(is_leader=True)
     return SimpleNamespace(
@@ -59,7 +59,7 @@ def test_eviction_examines_no_protected_keys(policy, kind, count, monkeypatch):
     for number in range(50):
         evictor.begin_turn()
         [eviction], _ = evictor.choose(1, KeptKeys())
-        apply(node.store, eviction, c.SetExpiring(b"new%d/" % number, b"", HOUR_MS))
+        apply(node.store, eviction, c.SetExpiring(b"new%d/" % number, b"", DAY_MS))
         evictor.forget([eviction])
 
     assert all(key.endswith(b"/") for key in chain(*examined))
@@ -86,8 +86,8 @@ def test_index_follows_every_change_while_it_is_built_and_afterwards(policy, mon
         key = draw(names)
         changes = [
             [c.Set(name, b"") for name in names],
-            [c.Txn((), (c.SetExpiring(key, b"", HOUR_MS),), ())],
-            [c.Expire(key, draw([None, HOUR_MS, 0]))],
+            [c.Txn((), (c.SetExpiring(key, b"", DAY_MS),), ())],
+            [c.Expire(key, draw([None, DAY_MS, 0]))],
             [c.Delete(key)],
             [PROTECTED["bound"](key)],
         ]

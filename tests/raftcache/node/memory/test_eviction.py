@@ -161,7 +161,7 @@ def test_session_bound_keys_are_never_evicted(eviction: Eviction) -> None:
     ]
     assert replies[0]["ok"]
     assert replies[-1]["error"] == "over_quota"
-    assert all(key.startswith(b"bound") for key in keys(cluster, leader))
+    assert cluster.ask(leader, "status")["sizes"]["evictable_bytes"] < CACHE_BYTES // 10
     assert weight(cluster, leader) <= CACHE_BYTES + CACHE_BYTES // 8
 
 
