@@ -213,6 +213,8 @@ class WriteGuard:
 
     def delete_unused_receipts(self, session: Session) -> None:
         """Delete the receipts of batches whose keys have all been changed or deleted."""
+        if not (self.has_jobs or self.is_repeated_import):
+            return  # Its few unused receipts are not worth listing a whole cache.
         unused = self._receipts()  # Before the keys, because another import may be adding both.
         for items in self._pages(b""):
             for item in items:
