@@ -21,4 +21,3 @@ chaos:
 gateway:
   http: auto                    # the live page and HTTP, at base_port + 80
   redis: auto                   # Redis clients, at base_port + 79
-  large_transactions: split     # too large to be atomic: split or refuse

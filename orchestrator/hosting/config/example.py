@@ -32,7 +32,6 @@ chaos:
   enabled: true                 # allows faults of links and disks
 gateway:
 {{addresses}}
-  large_transactions: split     # too large to be atomic: split or refuse
 """
 _ON_LOOPBACK: Final = """\
   http: auto                    # the live page and HTTP, at base_port + 80

@@ -119,11 +119,10 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         Literal["refuse", "split"],
         Setting(
             "gateway.large_transactions",
-            "What happens to a Redis transaction that is too large to be atomic: above 200,000 "
-            "commands, 100,000 changed keys or 64 MiB. `refuse`: it fails. `split`: it runs key by "
-            "key, as the largest bulk calls of Django and other libraries require. To be split, a "
-            "transaction must have no conditions or `WATCH`, and must either only read keys, or "
-            "only set, delete and expire keys.",
+            "What happens to a Redis transaction, `MSET`, `DEL` or `UNLINK` that is too large to "
+            "be atomic: above 200,000 commands, 100,000 changed keys or 64 MiB, or larger than the "
+            "cache. `refuse`: it fails. `split`: it runs key by key, if it has no conditions or "
+            "`WATCH`, and either only reads keys, or only sets, deletes and expires keys.",
         ),
     ] = "refuse"
     unconfirmed_pops: Annotated[

@@ -45,7 +45,7 @@ FLAGS: Final = {
     ),
     "large-transactions": (
         "MODE",
-        "`split` runs plain Redis transactions beyond the limits key by key (default: refuse)",
+        "`split` runs bulk calls of Redis clients beyond the limits key by key (default: refuse)",
     ),
     "unconfirmed-pops": (
         "MODE",

@@ -42,6 +42,8 @@ class Write(msgspec.Struct):
     lengths: Lengths | None = None
     """The lengths of the values that the write stores; None if its entry rewrites nothing."""
     growth: int = 0
+    later_growth: int = 0
+    """What its large transaction needs after this step. ``evictable`` leaves that for later."""
     job_growth: int = 0
     """The growth of the job databases; 0 unless they have a limit of their own."""
     job_room: int = 0

@@ -16,6 +16,7 @@ from raftcache.store.model.commands import (
     Part,
     ReservingStep,
     TransactionCommit,
+    TransactionReservation,
     keys_of,
 )
 from raftcache.store.model.records import Record
@@ -25,6 +26,14 @@ def transaction_of(command: Part) -> int | None:
     """Return the number of the large transaction for which a command reserves memory."""
     step: Part = command.op if type(command) is IdempotentCommand else command
     return step.number if isinstance(step, RESERVING) else None
+
+
+def later_growth(command: Part, store: StateMachine) -> int:
+    """Return the memory that a large transaction still needs after a step that reserves a part."""
+    step: Part = command.op if type(command) is IdempotentCommand else command
+    if type(step) is not TransactionReservation:
+        return 0
+    return store.unreserved_bytes(step.number, "commit") - step.growth(store)
 
 
 class Assumptions:

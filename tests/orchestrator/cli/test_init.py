@@ -19,7 +19,7 @@ def test_init_template_equals_the_repository_cluster_yaml() -> None:
 def test_the_shipped_file_stays_unchanged_so_that_edited_clones_can_pull():
     checksum = hashlib.sha256((ROOT / FILE_NAME).read_bytes()).hexdigest()
 
-    assert checksum.startswith("44387bf1b5c7c77e"), "see docs/CONTRIBUTING.md#recipes"
+    assert checksum.startswith("0b17d2c2434de8ec"), "see docs/CONTRIBUTING.md#recipes"
 
 
 def test_the_file_fits_on_one_screen():

@@ -38,7 +38,6 @@ def test_repository_cluster_yaml_matches_the_defaults() -> None:
         request_bytes=24 << 20,
         history_bytes=32 << 20,
         cache_bytes=1536 << 20,
-        large_transactions="split",
         chaos_enabled=True,
         gateway_host="127.0.0.1",
         gateway_port=7480,

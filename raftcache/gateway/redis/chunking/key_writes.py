@@ -1,5 +1,7 @@
 """Writes many keys in chunks, if ``MSET``, ``DEL`` or ``EXEC`` is too large to be atomic.
 
+That needs ``gateway.large_transactions: split``, except for ``DEL`` on a full disk.
+
 Libraries use ``MULTI`` only to save round trips. An operation that sets, deletes or expires a key
 without a condition depends on no other key. So the operations are regrouped, and all operations on
 one key share a request: the replies stay the same, and no key is left without its time to live.
@@ -11,15 +13,17 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from raftcache.client.raw import Operation, Result
-from raftcache.errors import OutcomeUnknown, OverQuota, RequestError, TooLarge
+from raftcache.errors import Forbidden, NoSpace, OutcomeUnknown, OverQuota, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import OPERATIONS_MAX, Backend
 from raftcache.gateway.redis.backend.context import CommandContext
+from raftcache.gateway.redis.backend.nodes import Nodes
 from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.commands.effects import bytes_of, keys_of, only_sets
 from raftcache.gateway.redis.commands.error_replies import partly_done, reply_of
 from raftcache.gateway.redis.commands.plans import Plan, Results
-from raftcache.gateway.redis.resp.replies import OK, Reply
+from raftcache.gateway.redis.resp.replies import OK, Reply, ReplyError
 from raftcache.limits import BATCH_OPS_MAX, GROUP_OPS_MAX, TTL_MS_MAX
+from raftcache.status import Status
 
 from . import atomic
 from .key_chunks import KeyChunks
@@ -28,6 +32,10 @@ from .large_transactions import CHUNK_BYTES_MAX
 SPLIT_CAUSES: Final = (TooLarge, OverQuota, *atomic.NO_TRANSACTIONS)
 """After these refusals of an atomic attempt, a bulk call may run key by key."""
 
+_WAYS_OUT: Final = (
+    "If the call need not be atomic, send smaller commands in a pipeline without a transaction, or"
+    " set `gateway.large_transactions: split`"
+)
 _NO_EFFECT: Final[Result] = {"ok": True, "deleted": False, "changed": False}
 
 
@@ -37,18 +45,44 @@ async def write_all_or_none(backend: Backend, plan: Plan, context: CommandContex
         return plan.answer(await atomic.execute(backend, plan.operations, context))
 
 
-async def write_keys(backend: Backend, plan: Plan, context: CommandContext) -> Reply:
+async def write_keys(
+    nodes: Nodes, plan: Plan, context: CommandContext, *, may_split: bool
+) -> Reply:
     """Execute ``MSET`` or ``DEL``. If a key occurs twice, only its last operation is sent."""
+    backend = nodes.backend
     pending = {operation["key"]: (operation,) for operation in plan.operations}
     plan = Plan([operation for [operation] in pending.values()], plan.reply)
     with backend.reservations.reserve(pending, context) as reservation:
         try:
             return plan.answer(await atomic.execute(backend, plan.operations, context))
         except SPLIT_CAUSES as error:
+            deletes = plan.operations[0]["op"] == "delete"
+            if not may_split and not (deletes and await _is_disk_full(nodes, error)):
+                if len(pending) == 1 or isinstance(error, (Forbidden, NoSpace)):
+                    raise  # Smaller writes would fail too.
+                return reply_with_ways_out(error)
             if not _may_succeed_in_chunks(pending, error):
                 raise
         reservation.replace(pending)  # The attempt has reserved the whole database.
         return plan.answer(await _write_in_chunks(backend, plan.operations, reservation, context))
+
+
+def reply_with_ways_out(refusal: RequestError, conditions: str = "") -> ReplyError:
+    """Return the reply of a bulk call that can't be atomic, and say how it can run key by key."""
+    if not isinstance(refusal, OverQuota):
+        return ReplyError(f"ERR {refusal}. {_WAYS_OUT}{conditions}")
+    if "eviction" in refusal.extra:  # Otherwise its size is not the problem.
+        advice = refusal.extra.get("advice"), _WAYS_OUT, "Both need keys that can be evicted"
+        refusal.extra["advice"] = ". ".join(filter(None, advice))
+    return reply_of(refusal, writes=True)
+
+
+async def _is_disk_full(nodes: Nodes, refusal: RequestError) -> bool:
+    """Return whether the leader lacks disk space, so that deleting keys must not be refused."""
+    if isinstance(refusal, NoSpace):
+        return True
+    statuses = map(Status.of, await nodes.try_to_ask("status", {}, of_all=True) or [])
+    return any(each.role == "leader" and each.disk and each.disk.is_short for each in statuses)
 
 
 def _may_succeed_in_chunks(

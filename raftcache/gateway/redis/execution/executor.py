@@ -40,7 +40,6 @@ _WITH_FALLBACK: Final = frozenset(
 """These reads first try to share a request."""
 _CHUNKED: Final[Mapping[Execution, Callable[[Backend, Plan, CommandContext], Waiting]]] = {
     Execution.ALL_KEYS_WRITE: key_writes.write_all_or_none,
-    Execution.KEY_WRITE: key_writes.write_keys,
     Execution.KEY_READ: key_reads.read_keys,
     Execution.VALUE_READ: key_reads.read_keys,
     Execution.ELEMENT_READ: key_reads.read_collections,
@@ -89,6 +88,9 @@ async def _run(
     if execution in _CHUNKED:
         return await _CHUNKED[execution](backend, plan, context)
     match execution:
+        case Execution.KEY_WRITE:
+            may_split = client.session.may_split
+            return await key_writes.write_keys(gateway.nodes, plan, context, may_split=may_split)
         case Execution.ELEMENT_WRITE if is_poll(plan):
             return await gateway.waiters.polls.run(plan, context, client.link)
         case Execution.ELEMENT_WRITE if plan.operations:

@@ -7,13 +7,17 @@ from itertools import chain
 from typing import Any, Final
 
 from raftcache.client.raw import Operation
-from raftcache.errors import OverQuota, RequestError, TooLarge
+from raftcache.errors import NoSpace, OverQuota, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import REQUEST_BYTES_MIN
 from raftcache.gateway.redis.backend.drain import withhold
 from raftcache.gateway.redis.backend.reservations import Reservation
 from raftcache.gateway.redis.chunking import atomic
 from raftcache.gateway.redis.chunking.key_reads import SplitReads
-from raftcache.gateway.redis.chunking.key_writes import SPLIT_CAUSES, SplitTransaction
+from raftcache.gateway.redis.chunking.key_writes import (
+    SPLIT_CAUSES,
+    SplitTransaction,
+    reply_with_ways_out,
+)
 from raftcache.gateway.redis.chunking.large_transactions import fits_one_request
 from raftcache.gateway.redis.chunking.turns import ITEMS_PER_TURN, in_turns
 from raftcache.gateway.redis.commands.databases import PREFIXES, Database
@@ -62,8 +66,8 @@ _DATABASE_POSITIONS: Final = {"select": 1, "move": 2, "copy": 4}
 _FIRST_COMMANDS: Final = 4
 """So many commands show what a transaction is for. Many connections may be examined at once."""
 _WHEN_SPLIT: Final = (
-    "With the setting `gateway.large_transactions: split`, a transaction without WATCH can run key"
-    " by key if it only reads keys, or only sets, deletes and expires keys without conditions"
+    ". With that setting, a transaction without WATCH runs key by key if it only reads keys, or"
+    " only sets, deletes and expires keys without conditions"
 )
 
 
@@ -127,7 +131,7 @@ class _Exec:
         self._has_pops = not writes.isdisjoint(POPS)
         self._is_consumer = writes <= _CONSUMER_WRITES and not writes.isdisjoint(_POLLS)
         self._may_be_idle = self._is_consumer and writes <= _POLLS
-        self._may_split = session.may_split and not session.watch_tokens
+        self._may_split = session.may_split
         self._first_database = self._last_database = session.database
 
     def begin(self) -> Plan | Waiting:
@@ -206,12 +210,14 @@ class _Exec:
                 return await self._execute(reservation, is_large=is_large)
             except SPLIT_CAUSES as error:
                 refusal = error.with_traceback(None)  # The traceback keeps all plans in memory.
-            if self._may_split and (reply := await self._split(reservation, refusal)) is not None:
+            # A full disk prevents large transactions, but must not prevent reading.
+            may_split = self._may_split or (not self._writes and isinstance(refusal, NoSpace))
+            if may_split and (reply := await self._split(reservation, refusal)) is not None:
                 self._client.gateway.counters.split_transactions += 1
                 return reply
-        if isinstance(refusal, OverQuota):
+        if self._may_split and isinstance(refusal, OverQuota):
             return reply_of(refusal, writes=True)
-        return ReplyError(f"ERR {refusal}. {_WHEN_SPLIT}")
+        return reply_with_ways_out(refusal, _WHEN_SPLIT)
 
     async def _execute(self, reservation: Reservation, *, is_large: bool) -> Reply:
         """Execute the transaction atomically."""
@@ -262,6 +268,8 @@ class _Exec:
     async def _split(self, reservation: Reservation, refusal: RequestError) -> Reply | None:
         """Execute the transaction key by key. Return None if a command does not allow that."""
         backend, context = self._backend, self._client.context
+        if self._watch_tokens:
+            return None
         if self._writes:
             writes = SplitTransaction()
             if await self._collect(writes) and writes.may_succeed_after(refusal):

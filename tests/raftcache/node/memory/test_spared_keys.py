@@ -168,6 +168,33 @@ def test_a_large_transaction_evicts_by_the_lifetime_that_it_gives_its_keys(last_
     assert (b"login" in store.values) != expires
 
 
+@pytest.mark.parametrize(
+    ("fields", "mebibytes", "fits"),
+    [
+        ({"ttl_ms": DAY_MS}, 29, True),
+        ({"ttl_ms": DAY_MS}, 31, False),
+        ({}, 27, True),
+        ({}, 29, False),
+    ],
+)
+def test_nothing_is_evicted_for_a_large_transaction_that_a_later_step_would_refuse(
+    fields, mebibytes, fits
+):
+    store, value = MemoryStore(cache_bytes=30 << 20, eviction="volatile-lru"), bytes(2**20 - 250)
+    for number in range(30):
+        store.set(b"page%d" % number, value, ttl_ms=DAY_MS)
+    store.ask("redis_transaction", step="begin", databases=[0])
+    for number in range(mebibytes):
+        chunk = [{"op": "set", "key": b"redis/0/%d" % number, "value": value, **fields}]
+        assert store.ask("redis_transaction", step="execute", do=chunk)["ok"]
+
+    while (reply := store.ask("redis_transaction", step="reserve")).get("succeeded") is False:
+        pass
+
+    assert reply["ok"] == fits
+    assert (len(store.values) == 30) != fits
+
+
 def test_a_refusal_is_explained_and_raises_the_alarm_until_there_is_room():
     cluster, leader, others = ready()
     put(cluster, leader, b"login", DAY_MS)
