@@ -26,6 +26,7 @@ _KEYEVENT_NAMES: Final = frozenset(KEYEVENT_CHANNELS.values())
 
 _asks_by_name: Final = re.compile(rb"__|keyspace|keyevent|^\*:(set|del|expired|evicted)\Z").search
 _names_keyevent: Final = re.compile(rb"[_*?]+keyevent").match
+_is_of_keyspace: Final = re.compile(rb"__key(space|event)@[^:]*:").match
 
 
 def events_of(topic: Topic, flags: NotificationFlags) -> frozenset[DatabaseEvent]:
@@ -72,6 +73,11 @@ def is_unserved(topic: Topic) -> bool:
     if is_pattern:
         return not any(map(Pattern(name).matches, KEYEVENT_CHANNELS.values()))
     return name not in _KEYEVENT_NAMES
+
+
+def is_never_published(channel: bytes) -> bool:
+    """Return whether a channel is for keyspace notifications, but gets none with any flags."""
+    return bool(_is_of_keyspace(channel)) and not events_of((channel, False), NotificationFlags())
 
 
 class NotificationTopics:

@@ -10,9 +10,16 @@ from raftcache.gateway.redis.commands.plans import Arguments, name_of, wrong_ari
 from raftcache.gateway.redis.commands.waits import Wait
 from raftcache.gateway.redis.execution.state import ClientState
 from raftcache.gateway.redis.links import while_connected
+from raftcache.gateway.redis.pubsub.notifications import is_never_published
 from raftcache.gateway.redis.resp.replies import PONG, Encoded, Reply, ReplyError, push, unavailable
+from raftcache.operations import KEY_EVENTS
 
 _NOT_ANSWERED: Final = "the cluster did not answer in time: try again later"
+_NEVER_PUBLISHED: Final = (
+    "ERR these keyspace notifications are never published, so nothing was subscribed. The only"
+    f" events are {', '.join(KEY_EVENTS)}: use `set` for every write to a string, and `changed` for"
+    " every write to a collection. Name a database from 0 to 15, or use PSUBSCRIBE for a pattern"
+)
 _PING: Final = Command(
     "ping", -1, execution=Execution.SERVER, needs=Needs.EARLIER_MESSAGES, uses_data=False
 )
@@ -68,6 +75,10 @@ def subscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) ->
     names = arguments[1:]
     if is_pattern:
         check_length(max(names, key=len))
+    elif all(map(is_never_published, names)):
+        if not subscriber.count:  # Its wait for earlier messages has made it a listener.
+            client.gateway.channels.remove(subscriber)
+        raise ReplyError(_NEVER_PUBLISHED)
     confirmations = []
     for name in names:
         if not client.link.is_ending:

@@ -190,6 +190,45 @@ def test_which_subscriptions_are_served(topic, event_count, warns):
     assert (len(events_of(topic, NotificationFlags())), is_unserved(topic)) == (event_count, warns)
 
 
+@pytest.mark.parametrize("protocol", [2, 3])
+@pytest.mark.parametrize(
+    "channels",
+    [
+        ["__keyevent@0__:lpush"],
+        ["__keyevent@0__:expire", "__keyevent@3__:hset"],
+        ["__keyevent@16__:del"],
+        ["__keyevent@*__:expired"],
+        ["__keyspace@*__:a"],
+    ],
+    ids=str,
+)
+def test_subscribing_only_to_unpublished_events_is_refused(cluster, protocol, channels):
+    wire = cluster.connect()
+    wire.ask("HELLO", protocol)
+
+    reply = wire.ask("SUBSCRIBE", *channels)
+
+    assert reply.startswith(b"-ERR these keyspace notifications are never published")
+    assert b"set, changed, del, expired, evicted" in reply
+    assert wire.ask("PUBSUB", "CHANNELS") == b"*0\r\n"
+    assert wire.ask("SUBSCRIBE", "news").endswith(b":1\r\n")
+    assert wire.ask("SUBSCRIBE", *channels) == reply
+    assert cluster.wire.ask("PUBLISH", "news", "still") == b":1\r\n"
+    assert b"still" in wire.read()
+
+
+@pytest.mark.parametrize(
+    "channel",
+    ["__keyevent@15__:changed", "__keyspace@0__:lpush", "__keyevents", "_keyevent:lpush", "news"],
+)
+def test_one_channel_that_can_get_messages_is_enough(cluster, channel):
+    assert cluster.wire.ask("CONFIG", "SET", "notify-keyspace-events", "") == OK  # They may change.
+    wire = cluster.connect()
+
+    assert wire.ask("SUBSCRIBE", "__keyevent@0__:lpush", channel).endswith(b":1\r\n")
+    assert wire.read().endswith(b":2\r\n")
+
+
 def test_an_unpublished_event_is_reported_while_it_has_subscribers(cluster, caplog):
     def warnings():
         return subscription_warnings([Status.of(cluster.store.ask("status"))])
