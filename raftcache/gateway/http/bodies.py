@@ -20,6 +20,18 @@ class BodyReader:
         self._seconds = seconds
 
     async def read(self, request: BaseRequest, bytes_max: int | None = None) -> bytes:
+        """Read a body of at most ``bytes_max``, by default the maximum length of a value."""
+        if bytes_max is None:
+            return await self._read_up_to(request, self.value_bytes, value_too_large)
+        return await self._read_up_to(request, bytes_max, _body_too_large)
+
+    async def refuse(self, request: BaseRequest) -> None:
+        """Refuse the body of a request whose route would ignore it, unless the body is empty."""
+        await self._read_up_to(request, 0, _unexpected_body)
+
+    async def _read_up_to(
+        self, request: BaseRequest, bytes_max: int, refusal: Callable[[int], HttpError]
+    ) -> bytes:
         """Read a body. If its announced length exceeds the limit, it is refused unread."""
         headers = request.headers
         codings = elements(headers.getall("Content-Encoding", ()))
@@ -36,8 +48,6 @@ class BodyReader:
                 HTTPStatus.LENGTH_REQUIRED,
                 "the request has no body: for an empty value, send Content-Length: 0",
             )
-        refusal = value_too_large if bytes_max is None else _body_too_large
-        bytes_max = self.value_bytes if bytes_max is None else bytes_max
         if (request.content_length or 0) > bytes_max:
             raise refusal(bytes_max)
         if "Expect" in headers:
@@ -70,6 +80,14 @@ def _body_too_large(bytes_max: int) -> HttpError:
         HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
         f"the body is too long: at most {bytes_max} bytes are accepted here",
         close=True,
+    )
+
+
+def _unexpected_body(_bytes_max: int) -> HttpError:
+    return HttpError(
+        HTTPStatus.BAD_REQUEST,
+        "this route takes no body, and nothing was changed: send its parameters in the path or the"
+        " query. To store a body, use PUT /api/v1/key/{key}, and write a slash in the key as %2F",
     )
 
 

@@ -40,6 +40,15 @@ ADMINISTRATION = {
     "GET /api/v1/command",
     "POST /api/v1/command/{verb}",
 }
+WITH_BODY = {
+    "PUT /api/v1/key/{key}",
+    "POST /api/v1/batch",
+    "POST /api/v1/txn",
+    "POST /api/v1/node",
+    "POST /api/v1/command/{verb}",
+    "POST /api/v1/events/judge",
+    *(f"POST /api/v1/proof/{name}" for name in ("write", "read", "close")),
+}
 PUBLIC = {f"GET {path}" for path in WITHOUT_TOKEN}
 ALL = PUBLIC | READING | WRITING | ADMINISTRATION
 PARAMETERS = {"key": "a", "value": "1", "id": "n2", "verb": "heal", "file": "missing.js"}

@@ -55,7 +55,7 @@ def test_a_refused_request_does_not_affect_the_next(gateway):
             ("PUT", "/nothing", 404),
             ("POST", f"{KEY}a", 405),
             ("PUT", f"{KEY}a?x", 400),
-            ("GET", f"{KEY}missing", 404),
+            ("GET", f"{KEY}missing", 400),
             ("PUT", KEY + "k" * 2305, 414),
         ):
             body = b"GET /healthz HTTP/1.1\r\n\r\n"

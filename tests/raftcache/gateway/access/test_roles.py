@@ -8,7 +8,14 @@ import pytest
 from raftcache.gateway.api.routes import Route
 from raftcache.gateway.http import event_streams
 from tests.raftcache.gateway.fake_command import TOKEN, command_calls, routes
-from tests.raftcache.gateway.route_roles import ADMINISTRATION, ALL, PARAMETERS, PUBLIC, WRITING
+from tests.raftcache.gateway.route_roles import (
+    ADMINISTRATION,
+    ALL,
+    PARAMETERS,
+    PUBLIC,
+    WITH_BODY,
+    WRITING,
+)
 from tests.raftcache.gateway.tokens import TOKENS, gateway_with, write_tokens
 from tests.support.waiting import wait_until
 
@@ -18,7 +25,7 @@ def refusals(running, token, wanted=ALL):
     headers = {"Authorization": f"Bearer {token}"} if token else {}
 
     def refusal(method, path):
-        body = None if method in {"GET", "HEAD"} else b"{}"
+        body = b"{}" if f"{method} {path}" in WITH_BODY else None
         status = running.ask(method, path.format(**PARAMETERS), body, **headers).status
         assert status != 405, (method, path)
         return status if status in {401, 403} else None
@@ -43,6 +50,13 @@ def test_a_web_page_cannot_use_open_administration(tmp_path):
         for header in ({"Origin": "http://other.example"}, {"Host": "other.example"}):
             assert running.ask("DELETE", "/api/v1/node/n2", **header).status == 403
             assert running.ask("GET", "/", **header).status == 403
+
+
+def test_no_command_runs_if_a_body_would_be_ignored(tmp_path):
+    with gateway_with(tmp_path, routes(tmp_path, "open"), has_tokens=False) as (running, _):
+        for method, path in map(str.split, ADMINISTRATION - WITH_BODY):
+            assert running.ask(method, path.format(**PARAMETERS), b"{}").status == 400
+        assert command_calls(tmp_path) == []
 
 
 def test_a_route_cannot_be_defined_without_a_role():

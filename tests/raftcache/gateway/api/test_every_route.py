@@ -4,14 +4,24 @@ import json
 
 import pytest
 
-from tests.raftcache.gateway.route_roles import PARAMETERS, WRITING_KEYS
+from tests.raftcache.gateway.route_roles import (
+    ADMINISTRATION,
+    ALL,
+    PARAMETERS,
+    WITH_BODY,
+    WRITING_KEYS,
+)
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Running
 from tests.support.waiting import wait_until
 
 SET, GET = {"op": "set", "key": "a", "value": "1"}, {"op": "get", "key": "a"}
-BODIES = {"/api/v1/batch": {"ops": [GET, SET]}, "/api/v1/txn": {"then": [SET]}}
-WRITES = [(*route.split(), BODIES.get(route.split()[1], 1)) for route in sorted(WRITING_KEYS)]
+BODIES = {
+    "POST /api/v1/batch": {"ops": [GET, SET]},
+    "POST /api/v1/txn": {"then": [SET]},
+    "PUT /api/v1/key/{key}": 1,
+}
+WRITES = [(*route.split(), BODIES.get(route)) for route in sorted(WRITING_KEYS)]
 READS = [
     *(("GET", path, None) for path in ("/api/v1/key/{key}", "/api/v1/keys", "/api/v1/watch")),
     ("POST", "/api/v1/batch", {"ops": [GET, GET]}),
@@ -32,6 +42,47 @@ def test_route_uses_the_most_recently_configured_nodes(store, node, running, rou
         ask(running, *route)
 
         assert (len(other.requests) > 0, node.requests) == (True, [])
+
+
+@pytest.mark.completeness
+def test_the_routes_with_a_body_are_known(running):
+    paths = json.loads(running.ask("GET", "/openapi.json").body)["paths"]
+
+    routes = {
+        f"{method.upper()} {path}": it for path in paths for method, it in paths[path].items()
+    }
+    assert {route for route, about in routes.items() if "requestBody" in about} == WITH_BODY
+
+
+@pytest.mark.parametrize(
+    ("headers", "data"),
+    [
+        ({"Content_Length": "1"}, b"x"),
+        ({"Transfer_Encoding": "chunked"}, b"1\r\nx\r\n0\r\n\r\n"),
+        ({"Content_Length": "1", "Expect": "100-continue"}, b""),
+    ],
+    ids=["whole", "in chunks", "announced"],
+)
+def test_a_body_that_would_be_ignored_is_refused(node, running, headers, data):
+    for method, path in map(str.split, sorted(ALL - WITH_BODY - ADMINISTRATION)):
+        with running.connect() as wire:
+            wire.send(wire.head(method, path.format(**PARAMETERS), **headers) + data)
+            answer = wire.read()
+
+        assert (answer.status, "takes no body" in answer.error[0]) == (400, True), (method, path)
+    assert node.requests == []
+
+
+@pytest.mark.parametrize(
+    ("headers", "data"),
+    [({}, b""), ({"Content_Length": "0"}, b""), ({"Transfer_Encoding": "chunked"}, b"0\r\n\r\n")],
+)
+def test_an_empty_body_is_no_body(running, headers, data):
+    with running.connect() as wire:
+        wire.send(wire.head("POST", "/api/v1/key/user/1", **headers) + data)
+
+        assert wire.read().status == 200
+        assert wire.ask("GET", "/api/v1/key/user").body == b"1"
 
 
 def test_metrics_are_of_the_nodes_that_were_asked_when_the_nodes_change(store, node, running):

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 import pytest
 
 from raftcache.client import Client
-from tests.raftcache.gateway.route_roles import PARAMETERS, WRITING
+from tests.raftcache.gateway.route_roles import PARAMETERS, WITH_BODY, WRITING
 from tests.support.gateway import Running
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
@@ -56,7 +56,8 @@ def write(running, route, query, **headers):
     if name in PREFIXES:
         query = {**query, "prefix": PREFIXES[name]}
     target = f"{path.format(**PARAMETERS)}?{urlencode(query)}"
-    return running.ask(method, target, json.dumps(document).encode(), **headers)
+    body = json.dumps(document).encode() if route in WITH_BODY else None
+    return running.ask(method, target, body, **headers)
 
 
 @pytest.mark.parametrize("route", FENCED)

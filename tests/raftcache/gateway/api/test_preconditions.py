@@ -125,7 +125,8 @@ def test_conditional_write_is_retried_after_a_concurrent_change(method, header, 
     with FakeNode(store) as node, Running([node.endpoint]) as running:
         running.ask("PUT", f"{KEY}k", b"v")
         condition = "*" if header == "If_Match" else '"1000000"'
-        answer = running.ask(method, f"{KEY}k", b"w", **{header: condition})
+        body = b"w" if method == "PUT" else None
+        answer = running.ask(method, f"{KEY}k", body, **{header: condition})
 
     assert answer.status == status
     relied_on = [request["if_mod_rev"] for request in node.requests if "if_mod_rev" in request]

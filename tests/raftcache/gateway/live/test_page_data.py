@@ -46,7 +46,9 @@ def browse(running, name, method="GET", **query):
 
 
 def post(running, verb, **body):
-    answer = running.ask("POST", f"/api/v1/proof/{verb}", json.dumps(body).encode())
+    answer = running.ask(
+        "POST", f"/api/v1/proof/{verb}", json.dumps(body).encode() if body else None
+    )
     assert answer.status == 200, answer.body
     return json.loads(answer.body)
 
