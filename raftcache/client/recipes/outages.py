@@ -6,6 +6,8 @@ probes the cluster. At the timeout, the caller knows at once whether to retry or
 It retries only once, so that an outage costs at most two timeouts, however busy the program is.
 
 During an outage, calls run without the cache, and the thread probes until the cluster answers.
+The cluster has kept its results meanwhile. So the thread repeats the failed invalidations, and only
+then ends the outage.
 """
 
 import logging
@@ -28,9 +30,16 @@ from raftcache.client.requests.clock import left, now_ms, now_s
 from raftcache.client.requests.interruptions import suppress_unless_interrupted
 from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
-from raftcache.client.requests.steps import REQUESTS, Await, NeedSession, Steps, Within
+from raftcache.client.requests.steps import REQUESTS, Await, NeedSession, Steps, Within, run_steps
 from raftcache.client.requests.wire_format import record_of
-from raftcache.errors import NO_ANSWER, InternalError, Overloaded, RequestError, Unreachable
+from raftcache.errors import (
+    NO_ANSWER,
+    InternalError,
+    NoSpace,
+    Overloaded,
+    RequestError,
+    Unreachable,
+)
 
 if TYPE_CHECKING:
     from asyncio import Semaphore
@@ -39,6 +48,8 @@ ANSWER_MS: Final = 1_000
 """The shortest timeout of a probe."""
 RETRY_S: Final = 0.1
 """The pause after a failed probe."""
+REPEAT_S: Final = 5.0
+"""The timeout of each request of a repeated invalidation."""
 LATE_SHARE: Final = 0.2
 """The share of its patience after which a request is late. Smaller: more probes."""
 SILENT_SHARE: Final = 0.4
@@ -50,6 +61,8 @@ _WAIT_MS_MAX: Final = 20
 _LEFT_BEHIND_S: Final = 600
 """A request that is so late was left behind by an exception from a signal handler."""
 _READ_PROBE: Final = REQUESTS.get(b"\0", record_of)
+
+_log: Final = logging.getLogger("raftcache.client")
 
 
 class BypassLog:
@@ -77,7 +90,7 @@ class Outage(BackgroundTransport, RenewedAfterFork):
 
     def __init__(self, endpoints: Sequence[str], key: ClientKey | None = None) -> None:
         RenewedAfterFork.__init__(self)
-        self.log = BypassLog(logging.getLogger("raftcache.client"))
+        self.log = BypassLog(_log)
         self.answered_s = dict.fromkeys([False, True], -math.inf)
         """When a call or the probe last got an answer, by whether its request was a write."""
         self._patience_ms = self._step_s = self._counted_s = 0.0
@@ -86,6 +99,8 @@ class Outage(BackgroundTransport, RenewedAfterFork):
     def _connect(self, endpoints: Sequence[str], key: ClientKey | None) -> None:
         BackgroundTransport.__init__(self, "raftcache-outage", endpoints, key)
         self._is_known = False
+        self.invalidations: dict[bytes, Callable[[], Steps[object]]] = {}
+        """The invalidations to repeat, by the key or prefix of their results."""
         self.waiting: dict[Attempt, float] = {}
         """The attempts that wait for an answer, and the time from which each is late."""
         self.silent_s = 0.0
@@ -99,9 +114,9 @@ class Outage(BackgroundTransport, RenewedAfterFork):
 
     @property
     def is_known(self) -> bool:
-        """Whether the last request to the cluster was not answered."""
+        """Whether the last request was not answered, or an invalidation must be repeated."""
         self._notice_fork()
-        return self._is_known
+        return self._is_known or (bool(self.invalidations) and not self.is_closed)
 
     @is_known.setter
     def is_known(self, is_known: bool) -> None:
@@ -114,6 +129,13 @@ class Outage(BackgroundTransport, RenewedAfterFork):
         self.is_known = not self.is_closed
         if not self.is_closed:
             self.worker.wake()
+
+    def repeat_later(self, name: bytes, invalidation: Callable[[], Steps[object]]) -> None:
+        """Begin an outage that lasts until the thread has repeated an invalidation."""
+        self._notice_fork()
+        self.invalidations[name] = invalidation
+        with suppress_unless_interrupted(RuntimeError):  # Python starts no thread at exit
+            self.begin(self._patience_ms / 1_000)
 
     def expect_answer(self, attempt: "Attempt") -> None:
         """Probe the cluster whenever this attempt is late, until it leaves :attr:`waiting`."""
@@ -132,13 +154,34 @@ class Outage(BackgroundTransport, RenewedAfterFork):
     def _on_idle(self) -> float | None:
         """Probe the cluster if necessary; return the seconds until the next check."""
         if self.is_known:
-            if not self._probe(_READ_PROBE, self._patience_ms):
+            if not (self._probe(_READ_PROBE, self._patience_ms) and self._repeat_invalidations()):
                 return RETRY_S
             self.is_known = False
         if self._check_s <= now_s() or self._check_s == math.inf:
             self._check_s = math.inf  # first, so that each new request is seen or wakes the thread
             self._check_s = min(self._probe_if_late(), self._check_s)
         return None if self._check_s == math.inf else min(left(self._check_s), TIMEOUT_MAX / 2)
+
+    def _repeat_invalidations(self) -> bool:
+        """Repeat the invalidations that have failed; return False if one must wait again."""
+        self._is_known = True  # also while the last one runs
+        for name in list(self.invalidations):
+            # It is removed first, because the same invalidation may fail again meanwhile.
+            invalidation = self.invalidations.pop(name)
+            try:
+                run_steps(invalidation(), self._request)
+            except (*NO_ANSWER, NoSpace, Interrupted):
+                self.invalidations.setdefault(name, invalidation)
+                return False
+            except RequestError as error:
+                _log.warning("an invalidation was refused, and is not repeated again: %s", error)
+        return True
+
+    def _request(self, step: RequestSpec[Any] | Within) -> Any:
+        """Send a request that is safe to repeat, and return its result."""
+        spec = step.spec if isinstance(step, Within) else step
+        call = routing.RoutedCall(self.routing, routing.Kind.READ, now_ms() + REPEAT_S * 1_000)
+        return spec.read(self.send(call, spec.op, spec.fields))
 
     def _probe_if_late(self) -> float:
         """Probe the cluster if a request is late; return the time of the next check."""
@@ -306,7 +349,10 @@ def outage_of(client: Any) -> Outage:
         outage = _by_client.get(client)
         if outage is None or (outage.is_closed and not client._is_closing):  # noqa: SLF001
             known = client._routing  # noqa: SLF001
+            left_over = {} if outage is None else outage.invalidations.copy()
             outage = _by_client[client] = Outage(known.endpoints, known.key)
+            for name, invalidation in left_over.items():
+                outage.repeat_later(name, invalidation)
             client._watches.add(outage)  # noqa: SLF001 - closing the client closes it
             weakref.finalize(client, outage.close)
         return outage
