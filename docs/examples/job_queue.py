@@ -22,12 +22,7 @@ IDLE_SECONDS = 1.0
 def count(job: Job[str]) -> None:
     """Count the words of a job. An exception releases it for another attempt."""
     with job:
-        try:
-            words = len(job.value.split())
-        except KeyboardInterrupt:
-            job.postpone()  # a shutdown costs no attempt
-            raise
-        job.ack([Incr("words", words)])
+        job.ack([Incr("words", len(job.value.split()))])
 
 
 def work(cache: Client[str]) -> None:

@@ -13,19 +13,39 @@ from typing import Final
 
 _HAS_VARARGS: Final = 4
 """The value of ``inspect.CO_VARARGS``. That module is slow to import."""
+_CANCELLATIONS: Final = ("KeyboardInterrupt", "GeneratorExit", "CancelledError", "GreenletExit")
+"""These are names, because asyncio is slow to import, and greenlet may not be installed."""
 
 
 def raise_if_interruption(error: BaseException) -> None:
     """Raise a caught exception again if it comes from a signal handler."""
+    if _is_interruption(error):
+        raise error
+
+
+def is_cancellation(error: BaseException | None) -> bool:
+    """Return whether an exception asks the code to stop, instead of reporting that it has failed.
+
+    Not every exception outside of ``Exception`` does: gevent's ``Timeout`` is a failure, and so is
+    ``sys.exit(1)`` outside a signal handler.
+    """
+    if isinstance(error, BaseExceptionGroup):
+        return all(map(is_cancellation, error.exceptions))
+    if isinstance(error, SystemExit):
+        return not error.code or _is_interruption(error)
+    names = {kind.__name__ for kind in type(error).__mro__}
+    return "Exception" not in names and not names.isdisjoint(_CANCELLATIONS)
+
+
+def _is_interruption(error: BaseException) -> bool:
     entry = error.__traceback__
     if entry is None or entry.tb_next is None:  # a handler would have added its own frame
-        return
+        return False
     frames = []
     while entry is not None:
         frames.append(entry.tb_frame)
         entry = entry.tb_next
-    if any(_is_signal_handler(frame, caller) for caller, frame in pairwise(frames)):
-        raise error
+    return any(_is_signal_handler(frame, caller) for caller, frame in pairwise(frames))
 
 
 @contextmanager

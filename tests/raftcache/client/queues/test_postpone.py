@@ -1,6 +1,9 @@
 """Postponing a job does not count as an attempt."""
 
 import asyncio
+import concurrent.futures
+import signal
+import sys
 from contextlib import suppress
 from datetime import timedelta
 
@@ -240,3 +243,140 @@ def test_worker_that_ignores_its_cancellation_does_not_prevent_close(
             await job.ack()
 
     asyncio.run(main())
+
+
+class GreenletExit(BaseException):
+    """As in greenlet."""
+
+
+class TimeLimit(BaseException):
+    """Like gevent's ``Timeout``."""
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        KeyboardInterrupt(),
+        SystemExit(),
+        SystemExit(0),
+        asyncio.CancelledError(),
+        GeneratorExit(),
+        GreenletExit(),
+        BaseExceptionGroup("", [KeyboardInterrupt(), BaseExceptionGroup("", [SystemExit()])]),
+    ],
+    ids=repr,
+)
+@plain
+def test_cancelled_block_costs_no_attempt_and_no_delay(worker, error):
+    for _ in range(2):
+        with suppress(type(error)), worker.get() as job:
+            assert job.attempt == 1
+            raise error
+
+    assert worker.queue.stats() == QueueStats(1, 0, 0)
+    assert worker.cache.count("queue/mail/errors/") == 0
+    assert not worker.cache._root._sessions.undos
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        SystemExit(1),
+        SystemExit("invalid job"),
+        TimeLimit(),
+        TimeoutError(),
+        concurrent.futures.CancelledError(),
+        BaseExceptionGroup("", [KeyboardInterrupt(), OSError()]),
+    ],
+    ids=repr,
+)
+@plain
+def test_failure_that_resembles_a_cancellation_is_an_attempt(worker, error):
+    with suppress(type(error)), worker.get():
+        raise error
+
+    assert worker.queue.stats() == QueueStats(0, 0, 1)
+
+
+@plain
+def test_exit_in_a_signal_handler_costs_no_attempt_whatever_its_code(worker):
+    previous = signal.signal(signal.SIGUSR1, lambda number, _frame: sys.exit(128 + number))
+    try:
+        with pytest.raises(SystemExit), worker.get():
+            signal.raise_signal(signal.SIGUSR1)
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+
+    assert worker.get().attempt == 1
+
+
+def test_cancelled_block_costs_no_attempt_if_its_request_is_lost(worker):
+    with suppress(KeyboardInterrupt), worker.get():
+        worker.lose_next_request()
+        raise KeyboardInterrupt
+
+    assert worker.cache.until(worker.get).attempt == 1
+
+
+@plain
+def test_cancelled_acknowledgement_costs_no_attempt(worker):
+    root = worker.cache._root
+    error = asyncio.CancelledError if worker.loop else KeyboardInterrupt
+
+    def cancel(_spec, _timeout):
+        del root._perform
+        raise error
+
+    with pytest.raises(error), worker.get():
+        root._perform = cancel
+
+    assert worker.cache.until(worker.get).attempt == 1
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_closing_the_client_inside_a_block_costs_no_attempt(worker, connect, has_failed):
+    job = worker.get()
+    with suppress(ValueError), job:  # It can't be acknowledged any more.
+        if has_failed:
+            job.release()
+        worker.close()
+
+    other = Worker(connect(codec="json"), max_attempts=1)
+    assert (other.get() is None) == has_failed
+
+
+def test_finished_block_leaves_nothing_to_do_at_close(worker):
+    with worker.get():
+        pass
+
+    assert not worker.cache._root._sessions.undos
+
+
+@pytest.mark.parametrize("end", ["cancels", "cancels twice", "cancels and closes", "only closes"])
+def test_shutdown_of_a_task_costs_no_attempt(node, end):
+    async def work(queue, began):
+        async for job in queue:
+            async with job:
+                began.set()
+                await asyncio.Event().wait()
+
+    async def main():
+        began = asyncio.Event()
+        async with AsyncClient(node.endpoint, timeout=BOUND_S) as cache:
+            queue = cache.queue("mail", max_attempts=1)
+            await queue.put("job")
+            task = asyncio.create_task(work(queue, began))
+            await began.wait()
+            for _ in range({"cancels twice": 2, "only closes": 0}.get(end, 1)):
+                task.cancel()
+                await asyncio.sleep(0)
+            if "closes" not in end:
+                await asyncio.wait([task])
+        task.cancel()
+        await asyncio.wait([task])
+        assert task.cancelled()
+        async with cache:
+            job = await queue.get(0)
+            return job and job.attempt
+
+    assert asyncio.run(main()) == 1
