@@ -129,9 +129,10 @@ class Cluster(ExitStack):
         self.forget_requests()
 
     def connect(self, database=0):
+        """Open a connection. With None, it sends no ``SELECT``."""
         wire = self._connections.enter_context(self.gateway.wire())
         wire.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        assert wire.ask("SELECT", database) == OK
+        assert database is None or wire.ask("SELECT", database) == OK
         return wire
 
     # What the node has seen

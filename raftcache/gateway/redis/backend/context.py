@@ -38,7 +38,7 @@ class CommandContext:
         self.deadline = Deadline(seconds, now + seconds)
         self.waits = _JOB_POLICY if callers else _CACHE_POLICY
         self.callers = callers
-        """The clients of a command in a job database. Empty for cache and background commands."""
+        """The clients of a job library or a job database. Empty for all other commands."""
         self.sender = sender
         """The client in any kind of database. None once the command has reserved its keys."""
         self.idle_seconds = 0.0

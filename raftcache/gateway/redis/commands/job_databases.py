@@ -23,11 +23,6 @@ class JobDatabases:
         self._told: dict[str, list[int]] = {}
         self._use([job_databases_of(never_evict)])
 
-    @property
-    def is_known(self) -> bool:
-        """Whether a node has answered."""
-        return bool(self._told)
-
     def learn(self, endpoint: str, never_evict: Iterable[str]) -> None:
         """Record the setting of a node."""
         self._told[endpoint] = job_databases_of(never_evict)

@@ -51,7 +51,13 @@ class Session:
     def reset(self) -> None:
         """Return to the state of a new connection."""
         self.database = self._first_database
+        self.has_shown_library = False
         self.end_transaction()
+
+    @property
+    def is_for_jobs(self) -> bool:
+        """Whether the connection uses a job database, or a command has shown a job library."""
+        return self.has_shown_library or self.database.is_job_database
 
     def begin_transaction(self) -> None:
         """Queue the following commands."""

@@ -50,8 +50,8 @@ def _select(session: Session, database: Database) -> Plan:
     A switch between job and cache databases ends the current batch, because commands that wait
     through an outage must not share a deadline with other commands.
     """
-    former, session.database = session.database, database
-    return _OK if former.is_job_database == database.is_job_database else ServerPlan([], _OK.reply)
+    was_for_jobs, session.database = session.is_for_jobs, database
+    return _OK if was_for_jobs == session.is_for_jobs else ServerPlan([], _OK.reply)
 
 
 async def _watch(client: ClientState, names: list[bytes], *, had_failed: bool) -> Reply:

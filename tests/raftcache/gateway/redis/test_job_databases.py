@@ -15,7 +15,7 @@ def configure(node, *prefixes):
 
 def test_one_node_is_enough_until_it_is_removed():
     databases = JobDatabases(["redis/3/"])
-    assert (databases.is_known, databases.numbers) == (False, {3})
+    assert databases.numbers == {3}
 
     databases.learn("a", ["redis/15/", "other/"])
     databases.learn("b", [])
@@ -23,7 +23,6 @@ def test_one_node_is_enough_until_it_is_removed():
 
     databases.keep_only(["b"])
     databases.learn("b", [])
-    assert databases.is_known
     assert not databases.numbers
 
 

@@ -2,14 +2,27 @@
 
 from raftcache.gateway.redis.commands.plans import Arguments, integer
 from raftcache.gateway.redis.commands.waits import Wait
-from raftcache.gateway.redis.execution.state import ClientState
+from raftcache.gateway.redis.execution.state import ClientState, GatewayState
 from raftcache.gateway.redis.resp.replies import Reply, ReplyError
 
 
-def needs_quorum(client: ClientState, _arguments: Arguments) -> Wait | None:
-    """Make a command fail without a majority, because health checks send it."""
+def needs_quorum(client: ClientState, arguments: Arguments) -> Wait | None:
+    """Make a command fail without a majority, because health checks send it.
+
+    While the gateway serves workers, a ``PING`` waits unless its connection has shown what it is
+    for. Celery begins each connection so, and drops a task if it can't connect to retry it.
+    """
     quorum = client.gateway.backend.quorum
-    return None if quorum.has_just_answered else lambda: quorum.require(client.context)
+    if quorum.has_just_answered:
+        return None
+    is_first_ping = not client.has_used_data and arguments[0].upper() == b"PING"
+    if is_first_ping and _serves_workers(client.gateway):
+        client.link.wait_through_outages()
+    return lambda: quorum.require(client.context)
+
+
+def _serves_workers(gateway: GatewayState) -> bool:
+    return any(client.link.caller.worker.is_recognized for client in gateway.clients.values())
 
 
 def role(_client: ClientState, _arguments: Arguments) -> Reply:
