@@ -18,6 +18,9 @@ ALL_MARKERS: Final = sorted(
 CACHE_TYPES: Final = ("string", "hash")
 """The types that cached values have, and queues do not."""
 
+SAFE_IN_OUTAGES: Final = frozenset({"Celery", "RQ", "Dramatiq", "Huey", "BullMQ", "Sidekiq"})
+"""The libraries whose connections the gateway recognizes in any database."""
+
 _CACHE_KEYS_MIN: Final = 10
 _CACHE_BYTES_MIN: Final = 16 * 1024
 _OTHER_NAMES: Final = any_of(library.other_names for library in LIBRARIES)

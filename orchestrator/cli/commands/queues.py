@@ -34,7 +34,7 @@ from ..command import (
 from ..console import Console, agrees, columns, has_width, one_line
 from ..fence import FENCE, open_client
 from .inspect import collect, show
-from .inspect.tables import is_called, print_queue_table, queue_command
+from .inspect.tables import is_called, print_queue_table, queue_command, unlisted_notes
 
 _DONE = {"retry": "retried", "discard": "discarded", "clear": "deleted"}
 _ROWS = 100
@@ -135,7 +135,7 @@ def _show_listed(call: CommandCall) -> int:
         queues = [queue for queue in report.queues if is_called(queue.name, name)]
         if queues and name != "list":
             return _show_work_queue(call, queues)
-        hints += [f"Only job databases were searched, but {text}" for text in report.warnings]
+        hints += unlisted_notes(report)
     if name == "list" and not options.action:
         return _list_queues(call)
     raise CheckFailed("there is no such queue", hint="\n".join(hints))

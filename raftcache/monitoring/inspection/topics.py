@@ -33,7 +33,7 @@ from raftcache.common.formats.inspect_replies import (
     queue_name,
     recipe_name,
 )
-from raftcache.monitoring.job_warnings import job_warnings
+from raftcache.monitoring.job_warnings import cache_databases_with_jobs, job_warnings
 from raftcache.status import CollectionLength, Status
 
 from .gateway_reports import command_totals, slow_commands
@@ -93,6 +93,8 @@ class Queues(msgspec.Struct, frozen=True):
     """Whether the job databases have shorter lists or sorted sets that were not examined."""
     rows: list[QueueRow] = []
     """What the screens show: like ``table``, but the keys of a library's queue share one row."""
+    unlisted_databases: list[int] = []
+    """The cache databases that seem to hold jobs. Their queues are not in this report."""
 
     def with_table(self) -> "Queues":
         """Return the report with the ``table``, ``rows`` and ``problems`` of its queues."""
@@ -212,6 +214,7 @@ def _with_redis_queues(
         job_queues=collections.queues,
         has_more_keys=collections.has_more,
         warnings=list(job_warnings(statuses.values())),
+        unlisted_databases=cache_databases_with_jobs(statuses.values()),
         groups=consumer_groups.items,
         has_more_groups=consumer_groups.has_more,
         has_leader=any(status.leader for status in statuses.values()),

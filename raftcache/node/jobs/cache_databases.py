@@ -4,13 +4,14 @@ The search adds no cost to writes. Each search looks up the default key names of
 find names with a custom prefix, it also scans a bounded number of keys, starting where the previous
 search stopped. Where it finds jobs, it samples the other keys to see whether they are a cache.
 
-When memory is full, the same search tells the gateways which libraries use the job databases.
+When memory is full, the same search tells the gateways which libraries are in use, anywhere.
 """
 
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
+from raftcache.job_systems.libraries import LIBRARIES
 from raftcache.job_systems.names import (
     CACHE_TYPES,
     MARKERS,
@@ -33,9 +34,11 @@ SCANNED_KEYS: Final = 2_000
 EXAMINED_KEYS: Final = 50
 """The scan of a database pauses after this many names that contain a marker."""
 LIBRARY_SEARCH_MS: Final = 100
-"""The minimum time between two searches of the job databases."""
+"""The minimum time between two searches for the gateways."""
 _PROBED_KEYS: Final = 4
 """How many keys are examined at each end of the range of names that begin with a marker."""
+_AWAITED_KEYS: Final = 4
+"""How many of the keys for which workers wait are examined in a database without jobs."""
 _SAMPLED_KEYS: Final = 20
 """How many keys are examined at each end of a range of names that no job system uses."""
 
@@ -46,30 +49,39 @@ class JobSearch:
     def __init__(self) -> None:
         self._databases = list(map(_DatabaseSearch, REDIS_PREFIXES))
         self._library_search_due_ms = 0
+        self._library_keys: list[tuple[str, bytes]] = []
 
     def library_keys(
         self, keyspace: Keyspace, now_ms: int, refused: Iterable[Part]
     ) -> list[tuple[str, bytes]]:
-        """Return each library that is found in a job database, with a key that identifies it.
+        """Return each library that is found in any database, with a key that identifies it.
 
         The scan may take long, so the libraries of the ``refused`` operations are also looked up.
         """
-        prefixes = keyspace.table.protected.job_prefixes
-        databases = [database for database in self._databases if database.prefix in prefixes]
         if now_ms >= self._library_search_due_ms:
             self._library_search_due_ms = now_ms + LIBRARY_SEARCH_MS
-            for database in databases:
-                database.systems(keyspace, SCANNED_KEYS // len(databases))
-        scanned = [found for database in databases for found in database.found.items()]
+            in_use = [each for each in self._databases if any(keyspace.keys_in(each.span))]
+            for database in in_use:
+                database.systems(keyspace, SCANNED_KEYS // len(in_use))
+            self._library_keys = [found for each in in_use for found in each.found.items()]
         writes = (
             (getattr(op, "key", b""), getattr(op, "collection_type", "string")) for op in refused
         )
-        return list(dict.fromkeys([*scanned, *Evidence(keyspace).for_writes(writes)]))
+        return list(dict.fromkeys([*self._library_keys, *Evidence(keyspace).for_writes(writes)]))
 
     def search(
-        self, keyspace: Keyspace, protected: tuple[bytes, ...], with_workers: Container[int]
+        self,
+        keyspace: Keyspace,
+        protected: tuple[bytes, ...],
+        awaited: Iterable[tuple[int, bytes, str]],
     ) -> list[UnprotectedJobs]:
-        """Return the cache databases that have keys of job systems, or waiting workers."""
+        """Return the cache databases that have keys of job systems, or waiting workers.
+
+        ``awaited`` has the database, the name and the type of each key for which workers wait.
+        """
+        with_workers: dict[int, list[tuple[bytes, str]]] = {}
+        for number, name, key_type in awaited:
+            with_workers.setdefault(number, []).append((name, key_type))
         in_use = {
             number: database
             for number, database in enumerate(self._databases)
@@ -80,8 +92,20 @@ class JobSearch:
         for number, database in in_use.items():
             systems = database.systems(keyspace, SCANNED_KEYS // len(in_use))
             if systems or number in with_workers:
-                found.append(UnprotectedJobs(number, systems, database.has_cache(keyspace)))
+                systems = systems or _idle_systems(keyspace, number, with_workers[number])
+                has_cache, is_kept = database.has_cache(keyspace), database.is_kept(protected)
+                found.append(UnprotectedJobs(number, systems, has_cache, is_kept))
         return found
+
+
+def _idle_systems(keyspace: Keyspace, database: int, awaited: list[tuple[bytes, str]]) -> list[str]:
+    """Return the job systems whose workers wait for these keys, in a database without jobs."""
+    systems = set()
+    for name, key_type in awaited[:_AWAITED_KEYS]:
+        is_in_use = Evidence(keyspace).at(database, name)
+        systems.update([each.name for each in LIBRARIES if each.idle_keys and is_in_use(each)])
+        systems.add(job_system_of(name, key_type) or "")
+    return sorted(filter(None, systems))
 
 
 class _DatabaseSearch:
@@ -130,6 +154,11 @@ class _DatabaseSearch:
                 if seems_to_be_cache(keys, size_bytes):
                     return True
         return False
+
+    def is_kept(self, protected: tuple[bytes, ...]) -> bool:
+        """Return whether ``protected`` covers all prefixes of the jobs of the last search."""
+        prefixes = [self.prefix + prefix for prefix in self._names.prefixes]
+        return bool(prefixes) and all(prefix.startswith(protected) for prefix in prefixes)
 
     def _sample_beside_jobs(self, keyspace: Keyspace) -> Iterator[bytes]:
         """Yield keys from the ranges before, between and after the prefixes of the jobs."""

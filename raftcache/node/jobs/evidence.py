@@ -35,7 +35,7 @@ class Evidence:
     def for_writes(self, writes: Iterable[tuple[bytes, str]]) -> Iterator[tuple[str, bytes]]:
         """Yield the libraries that may have written these keys and types, with their evidence."""
         for key, key_type in dict.fromkeys(islice(writes, _WRITTEN_KEYS_MAX)):
-            if key.startswith(self._keyspace.table.protected.job_prefixes):
+            if key.startswith(REDIS_PREFIXES):
                 for library in libraries_with_generic_key(name_of(key), key_type):
                     if evidence := self._find(key, library):
                         yield library.name, evidence
@@ -44,11 +44,10 @@ class Evidence:
         return self._find(key, library) is not None
 
     def _find(self, key: bytes, library: Library) -> bytes | None:
-        """Return a key that identifies the library. Each job database counts for all of them."""
+        """Return a key that identifies the library, in the same database or in a job database."""
         name = name_of(key)
-        own = key.removesuffix(name)
         job_databases = self._keyspace.table.protected.job_prefixes
-        databases = job_databases if own in job_databases else (own,)
+        databases = dict.fromkeys([key.removesuffix(name), *job_databases])
         for database, pattern in product(databases, library.evidence):
             for prefix in [b""] if library.has_arbitrary_lists else _prefixes_of(name, pattern):
                 if evidence := self._find_under(database + prefix, library, pattern):

@@ -23,7 +23,6 @@ ConnectedCounts: TypeAlias = dict[_Queue, int | None]
 class _Report(NamedTuple):
     time_ms: int
     waiting: list[WaitingCount]
-    databases: set[int]
     connected: dict[_Queue, int] | None
 
 
@@ -44,13 +43,12 @@ class WaitingWorkers:
         """Replace the report of a gateway."""
         self._reports.pop(instance, None)
         kept = limit_report(waiting)
-        databases = {database for database, *_ in kept}
         by_queue = _by_queue(connected)
         for report in self._reports.values():
             if by_queue and report.connected and now_ms >= report.time_ms + VALID_MS:
                 for queue in report.connected.keys() & by_queue.keys():
                     del report.connected[queue]
-        self._reports[instance] = _Report(now_ms, kept, databases, by_queue)
+        self._reports[instance] = _Report(now_ms, kept, by_queue)
         if len(self._reports) > GATEWAYS_MAX:
             del self._reports[next(iter(self._reports))]
 
@@ -76,10 +74,6 @@ class WaitingWorkers:
             counts.update(report.connected)
         reported = [queue for report in self._reports.values() for queue in report.connected or ()]
         return {queue: counts.get(queue) for queue in reported} if reports else None
-
-    def databases(self, now_ms: int) -> set[int]:
-        """Return the databases in which workers wait."""
-        return {number for report in self._valid_reports(now_ms) for number in report.databases}
 
     def _valid_reports(self, now_ms: int) -> list[_Report]:
         return [report for report in self._reports.values() if now_ms < report.time_ms + VALID_MS]

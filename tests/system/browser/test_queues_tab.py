@@ -50,13 +50,14 @@ def test_failed_jobs_are_read_retried_and_discarded(page: LivePage, cache: Clien
     assert ([job.id for job in queue.failed()], queue.stats().waiting) == ([1], 1)
 
 
-def test_jobs_in_a_cache_database_have_a_warning(page: LivePage, cache: Client) -> None:
-    push_job(cache, b"redis/0/celery")
+def test_jobs_that_can_be_lost_have_a_warning(page: LivePage, cache: Client) -> None:
+    push_job(cache, b"redis/0/taskiq")
 
     page.see("#verdict button", "Jobs at risk").click()
 
     page.see("#job-warning", "never_evict: [0")
-    cache.delete(b"redis/0/celery")
+    page.see("body", "The queues of database 0 are not listed")
+    cache.delete(b"redis/0/taskiq")
     page.tab.locator("#warning-badge").wait_for(state="hidden")
 
 

@@ -182,13 +182,18 @@ def test_a_queue_needs_its_namespace_only_for_a_change(running, client, request)
     assert (code, "--namespace=only:" in err) == (1, True)
 
 
-def test_status_warns_of_jobs_in_a_cache_database_and_stays_ok(running, client, request):
-    push_job(client, b"redis/0/celery")
-    request.addfinalizer(lambda: client.delete(b"redis/0/celery"))
+def test_status_warns_only_of_jobs_that_can_be_lost_and_stays_ok(running, client, request):
+    keys = b"redis/0/celery", b"redis/1/taskiq"
+    request.addfinalizer(lambda: [client.delete(key) for key in keys])
+    push_job(client, keys[0])
+    wait_until(lambda: "database 0 are not listed" in running("queue", "celery")[2])
+    assert "database 0 are not listed" in running("queue")[1]
+    assert running.status("ok")["assessment"]["warnings"] == []
 
-    wait_until(lambda: "\n  never_evict: [0, 15]\n" in running("status")[1])
+    push_job(client, keys[1])
+
+    wait_until(lambda: "\n  never_evict: [1, 15]\n" in running("status")[1])
     wait_until(lambda: running.status("ok")["assessment"]["warnings"])
-    wait_until(lambda: "never_evict: [0, 15]" in running("queue", "celery")[2])
 
 
 def test_queues_and_their_failed_jobs_are_listed(running, client, monkeypatch):

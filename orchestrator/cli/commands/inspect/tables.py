@@ -202,19 +202,34 @@ def print_queues(console: Console, report: Queues, limit: int) -> None:
     if report.rows:
         print_queue_table(console, [row for row in report.rows if row not in left_out])
     elif report.longest is not None and not report.has_more_keys:
-        console.say("the job databases have no backlog" if report.warnings else "no queues")
+        has_others = report.unlisted_databases
+        console.say("the job databases have no backlog" if has_others else "no queues")
     if left_out:
         console.say(f"{len(left_out):,} more; --limit or --json shows them")
-    if report.has_more_keys:
-        console.say(f"only the longest keys were examined: `{PROGRAM} queue NAME` finds any key")
-    if report.has_more_groups:
-        console.say(f"not all consumer groups were read: `{PROGRAM} queue NAME` finds any stream")
+    _print_omissions(console, report)
     if report.longest is None:
         note = "the lists in job databases are not counted yet: try again in a few seconds"
         console.say(console.paint(note, "yellow"))
     _print_errors(console, report)
     for warning in report.warnings:
         console.say_warning(warning)
+
+
+def _print_omissions(console: Console, report: Queues) -> None:
+    if report.has_more_keys:
+        console.say(f"only the longest keys were examined: `{PROGRAM} queue NAME` finds any key")
+    if report.has_more_groups:
+        console.say(f"not all consumer groups were read: `{PROGRAM} queue NAME` finds any stream")
+    for note in unlisted_notes(report):
+        console.say(note)
+
+
+def unlisted_notes(report: Queues) -> list[str]:
+    """Name the databases whose jobs are missing from a report."""
+    return [
+        f"the queues of database {number} are not listed, because it is not in cache.never_evict"
+        for number in report.unlisted_databases
+    ]
 
 
 def print_queue_table(console: Console, queues: list[QueueRow]) -> None:

@@ -34,11 +34,11 @@ function drawAdvice(page, { t, next_command = "", advice = [] }) {
 }
 
 /* A recording may lack the field `warnings`. */
-function drawWarnings(page, { nodes, warnings = [] }) {
+function drawWarnings(page, { warnings = [] }) {
   const text = warnings.map((warning) => `Warning: ${warning.replaceAll("`", '"')}`).join("\n");
   write(byId("job-warning"), text).hidden = !text;
-  const hasUnprotectedJobs = nodes.some((node) => node.isUp && node.status?.jobs?.unprotected?.length);
-  const badge = write(set(byId("warning-badge"), { title: text }), hasUnprotectedJobs ? "Jobs at risk" : "Warning");
+  const areJobsAtRisk = warnings.some((warning) => /^database \d+ (holds|may hold) jobs/.test(warning));
+  const badge = write(set(byId("warning-badge"), { title: text }), areJobsAtRisk ? "Jobs at risk" : "Warning");
   badge.hidden = !text;
   badge.onclick = () => {
     page.tabs.show("queues");

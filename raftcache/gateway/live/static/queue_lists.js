@@ -120,12 +120,13 @@ function lastServed({ waiting, needs_workers, last_served_ms, unserved_ms }) {
   return waiting && needs_workers && unserved_ms !== null ? `not in ${duration(unserved_ms)}` : UNKNOWN;
 }
 
-function omissionsOf({ rows, longest, has_more_keys, has_more_groups }) {
+function omissionsOf({ rows, longest, has_more_keys, has_more_groups, unlisted_databases = [] }) {
   return [
     rows.length > QUEUES_SHOWN && `The ${QUEUES_SHOWN} most urgent of ${count(rows.length)} queues.`,
     !longest && "The nodes are still counting the lists and sorted sets.",
     has_more_keys && "Only the longest lists and sorted sets were examined.",
     has_more_groups && "Not all consumer groups were read.",
+    ...unlisted_databases.map((number) => `The queues of database ${number} are not listed, because it is not in cache.never_evict.`),
   ].filter(Boolean).join(" ");
 }
 

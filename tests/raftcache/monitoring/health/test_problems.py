@@ -60,6 +60,15 @@ def test_workers_wait_if_the_leader_of_job_databases_lacks_disk_space(alarm, ful
     assert problems(["n2"], ["redis/15/"]) == ()
 
 
+@pytest.mark.parametrize(("systems", "waits"), [(["Huey"], True), (["taskiq"], False), ([], False)])
+def test_the_workers_of_known_libraries_wait_for_disk_space_in_any_database(systems, waits):
+    jobs = {"unprotected": [{"database": 0, "systems": systems}]}
+
+    problems = judged(3, n1={"alarms": [alarms.DISK_FULL], "jobs": jobs}).problems
+
+    assert ("writes of job workers wait for disk space" in problems) == waits
+
+
 def test_workers_are_not_blamed_without_a_quorum():
     health = judged(3, n2="killed", n3="killed")
 

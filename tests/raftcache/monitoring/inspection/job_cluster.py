@@ -17,8 +17,11 @@ class Jobs:
         self.protect("redis/15/")
 
     def protect(self, *prefixes):
+        self.configure(never_evict=prefixes)
+
+    def configure(self, **limits):
         for server in (process.server for process in self.cluster.running):
-            server.limits = msgspec.structs.replace(server.limits, never_evict=prefixes)
+            server.limits = msgspec.structs.replace(server.limits, **limits)
         self.cluster.run_ms(2_000)
 
     def write(self, request):

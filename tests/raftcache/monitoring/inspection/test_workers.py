@@ -1,13 +1,18 @@
 """Reports of waiting workers, of the time since a queue's last pop, and of evictable jobs."""
 
+import math
+import re
+
 import pytest
 
 from raftcache.gateway.api.prometheus import exposition
+from raftcache.monitoring.job_warnings import NEARLY_FULL_PERCENT
 from raftcache.node.jobs import cache_databases
 from raftcache.node.jobs.waiting_workers import GATEWAYS_MAX, VALID_MS, WaitingWorkers
 from raftcache.node.requests.subscription_relay import SETTLE_MS, SILENCE_MS
 from raftcache.status import CollectionLength, UnprotectedJobs
-from raftcache.store.collections.actions import Put
+from raftcache.store.collections.actions import Push, Put
+from raftcache.store.model.commands import CollectionWrite
 from raftcache.store.state.served_times import KEYS_MAX, ServedTimes
 from tests.raftcache.store.elements import Store, add_scores, pop, push, write
 from tests.support.job_keys import CACHE_KEYS, JOB_KEYS, SIDEKIQ_JOB
@@ -130,14 +135,63 @@ def test_only_queues_have_the_metric_of_the_alert():
     assert text.count("raftcache_backlog_unserved_seconds{") == 1
 
 
+@pytest.mark.parametrize(
+    ("eviction", "has_room", "risk"),
+    [
+        ("none", False, ""),
+        ("volatile-lru", True, ""),
+        ("volatile-lfu", False, "the cache is nearly full"),
+        ("allkeys-lru", True, "allkeys-lru can evict them"),
+    ],
+)
+def test_the_jobs_of_a_known_library_cause_a_warning_only_if_they_can_be_evicted(
+    jobs, eviction, has_room, risk
+):
+    jobs.write(push(b"redis/0/celery", bytes(10_000)))
+    used = jobs.cluster.ask(jobs.leader, "status")["sizes"]["bytes"]
+    least_room = math.ceil(used * 100 / NEARLY_FULL_PERCENT)
+    jobs.configure(eviction=eviction, cache_bytes=least_room if has_room else least_room - 1)
+
+    report = jobs.queues()
+
+    assert report.unlisted_databases == [0]
+    assert [risk in text and "outage" not in text for text in report.warnings] == [True] * bool(
+        risk
+    )
+
+
+def test_protected_prefixes_end_the_warning_about_eviction(jobs):
+    jobs.configure(eviction="allkeys-lru")
+    jobs.write(push(b"redis/0/celery", b"job"))
+    jobs.protect("redis/0/celery", "redis/0/_kombu.")
+    assert jobs.queues().warnings
+
+    jobs.protect("redis/0/celery", "redis/0/_kombu.", "redis/0/unacked")
+    assert not jobs.queues().warnings
+
+
+def test_only_other_libraries_cause_a_warning_about_outages(jobs):
+    jobs.configure(eviction="none")
+    jobs.write({"op": "set", "key": b"redis/2/stat:processed:2026-01-01", "value": b"0"})
+    jobs.write(push(b"redis/4/taskiq", b"job"))
+    idle = enumerate([b"huey.redis.shop", b"queue:default", b"queue:default"], start=1)
+    jobs.report("first", *[(database, name, "list", 1) for database, name in idle])
+
+    [warning] = jobs.queues().warnings
+
+    assert re.findall(r"database (\d)[^;]*a short outage", warning) == ["3", "4"]
+    assert warning.endswith("\n  never_evict: [3, 4, 15]")
+
+
 def test_the_warning_has_the_line_that_ends_it(jobs):
+    jobs.configure(eviction="allkeys-lru")
     jobs.write(push(CELERY, b"job"))
     assert jobs.queues().warnings == []
 
     jobs.write(push(b"redis/0/celery", b"job"))
     jobs.report("first", (2, b"mail", "list", 1))
     [warning] = jobs.queues().warnings
-    assert "database 0 holds jobs or results of Celery; database 2 may hold jobs" in warning
+    assert re.match("database 0 holds jobs or results of Celery, .*; database 2 may hold", warning)
     assert warning.endswith("\n  never_evict: [0, 2, 15]")
 
     jobs.protect("redis/0/", "redis/2/", "redis/15/")
@@ -145,6 +199,7 @@ def test_the_warning_has_the_line_that_ends_it(jobs):
 
 
 def test_the_warning_never_makes_a_cache_a_job_database(jobs):
+    jobs.configure(eviction="allkeys-lru")
     jobs.write(push(b"redis/0/celery", b"job"))
     jobs.write({"op": "set", "key": b"redis/0/page", "value": bytes(20_000)})
     [warning] = jobs.queues().warnings
@@ -200,6 +255,26 @@ def test_a_key_is_found_among_others_until_it_is_deleted(
     assert all(found == [UnprotectedJobs(1, [system])] for found in searches()[needed:])
     store(op="delete", key=b"redis/1/" + name)
     assert not any(searches())
+
+
+@pytest.mark.parametrize(("system", "name", "key_type", "element"), JOB_KEYS)
+def test_a_refusal_names_the_libraries_of_a_cache_database(system, name, key_type, element):
+    store = Store()
+    store(creation_of(b"redis/0/" + name, key_type, element))
+
+    found = cache_databases.JobSearch().library_keys(store.machine.keyspace, 0, [])
+
+    assert found == [(system, b"redis/0/" + name)]
+
+
+def test_the_library_of_a_refused_write_is_looked_up_in_a_cache_database():
+    store = Store()
+    store(creation_of(b"redis/0/shop:mail:meta", "hash", b"opts.maxLenEvents"))
+    log_line = CollectionWrite(b"redis/0/shop:mail:7:logs", "list", Push([b"line"]), quiet=False)
+
+    found = cache_databases.JobSearch().library_keys(store.machine.keyspace, 0, [log_line])
+
+    assert found == [("BullMQ", b"redis/0/shop:mail:meta")]
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 from msgspec.structs import replace
 
 from raftcache.common.formats.redis_databases import job_databases_of
-from raftcache.job_systems.names import seems_to_be_cache
+from raftcache.job_systems.names import SAFE_IN_OUTAGES, seems_to_be_cache
 from raftcache.limits import NEVER_EVICT_PATTERN, NEVER_EVICT_PREFIXES_MAX
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.settings import LimitSettings
@@ -54,11 +54,12 @@ class EvictionCheck:
     def report(self) -> None:
         """Add the differences to the findings."""
         for database in sorted(self._new_job_databases - self._mixed):
-            self._findings.warn(
-                f"database {database} seems to hold jobs, but is not in cache.never_evict, so an "
-                "outage or an eviction can lose them. Add it there, or move it to a job database "
-                "with --map-db"
-            )
+            if dangers := " or ".join(self._dangers(database)):
+                self._findings.warn(
+                    f"database {database} seems to hold jobs, but is not in cache.never_evict, so "
+                    f"{dangers} can lose jobs or results. Add it there, or move it to a job "
+                    "database with --map-db"
+                )
         for database in sorted(self._mixed):
             self._report_mixed(database)
         if self._policy_matters:
@@ -73,6 +74,12 @@ class EvictionCheck:
         if self._policy is not None and self._policy_matters:
             return replace(settings, eviction=self._policy.closest)
         return settings
+
+    def _dangers(self, database: int) -> list[str]:
+        """Return what can lose the jobs of a cache database, with the present settings."""
+        evicts = self._settings.eviction != "none" and self._unprotected_jobs(database)
+        waits = SAFE_IN_OUTAGES.issuperset(self._survey.job_systems[database])
+        return ["an eviction"] * bool(evicts) + ["a short outage"] * (not waits)
 
     @property
     def _policy_matters(self) -> bool:
@@ -161,18 +168,19 @@ class EvictionCheck:
         found = f"database {database} holds both jobs and what seems to be a cache: {cache}"
         split = self._advice_to_split(database)
         if database in self._cache_databases:
-            self._findings.warn(
-                f"{found}. It must not become a job database, or the cache would fill the memory "
-                f"of the jobs. {self._describe_protection(database)}, but a short outage can stop "
-                f"workers and lose jobs there. To prevent that, {split}"
-            )
+            if dangers := " or ".join(self._dangers(database)):
+                self._findings.warn(
+                    f"{found}. It must not become a job database, or the cache would fill the "
+                    f"memory of the jobs. But {dangers} can lose jobs or results there. To prevent "
+                    f"that, {split}. {self._describe_protection(database)}"
+                )
             return
         consequence = (
             "Nothing is evicted from a job database, so the cache can fill the memory of the jobs "
             f"({self._settings.max_job_percent}% of cache.max_bytes), and new jobs are then refused"
         )
         if self._policy is not None and self._policy.scope is Scope.NONE:
-            need = "" if database in self._job_databases else ". The jobs need cache.never_evict"
+            need = "" if database in self._job_databases else ". A job database would keep both"
             self._findings.warn(f"{found}{need}. {consequence}. To prevent that, {split}")
             return
         advice = f"To prevent that, {split}"
@@ -216,7 +224,7 @@ class EvictionCheck:
     def _describe_protection(self, database: int) -> str:
         suggested = tuple(map(str.encode, self._job_prefixes()))
         if all(prefix.startswith(suggested) for prefix in self._unprotected_jobs(database)):
-            return "Prefixes in cache.never_evict can protect the jobs from eviction"
+            return "Against eviction, the prefixes of the jobs in cache.never_evict are enough"
         return "Jobs can be evicted, because cache.never_evict can't list all their prefixes"
 
     def _job_prefixes(self) -> list[str]:

@@ -227,6 +227,8 @@ def test_jobs_are_accepted_after_the_advice_of_status_for_a_shared_database(site
 
     source.run(SEND_JOB, *pages(3, *EXPIRY))
     with site.moved() as gateway:
+        assert warnings() == []
+        assert fill(gateway, 0, *EXPIRY) == 0
         [warning] = warnings()
         assert "never_evict: " not in warning
         database = re.search(r"Move the jobs to database (\d+)", warning)[1]

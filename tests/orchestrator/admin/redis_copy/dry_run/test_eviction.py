@@ -1,5 +1,6 @@
 """A dry run compares what Redis and the cluster may evict."""
 
+import re
 from typing import get_args
 
 import pytest
@@ -155,6 +156,31 @@ def test_prefixes_that_the_setting_refuses_are_not_suggested(source, queues):
     write_shipped_file()
     apply_suggestion(source.url)
     assert "Jobs can be evicted" in warning_about(dry_run(source.url), "both jobs and")
+
+
+@pytest.mark.parametrize(
+    ("queue", "eviction", "dangers"),
+    [
+        ("queue:mail", "none", []),
+        ("queue:mail", "volatile-lru", ["an eviction"]),
+        ("taskiq", "none", ["a short outage"]),
+    ],
+)
+def test_jobs_in_a_cache_database_are_warned_only_of_what_can_lose_them(
+    source, queue, eviction, dangers
+):
+    source.run(("RPUSH", queue, JOB))
+    write_shipped_file(eviction=eviction)
+    assert re.findall("so (.*) can lose jobs", "".join(dry_run(source.url)["warnings"])) == dangers
+
+
+def test_protected_prefixes_end_the_warning_about_jobs_beside_a_cache(source):
+    limit_memory(source, "allkeys-lru")
+    source.run(("RPUSH", "queue:mail", JOB), *pages(3))
+    write_shipped_file()
+    assert "outage" not in warning_about(dry_run(source.url), "both jobs and")
+    apply_suggestion(source.url)
+    assert dry_run(source.url)["warnings"] == []
 
 
 def test_an_unknown_policy_may_evict_keys_without_a_time_to_live(source):
