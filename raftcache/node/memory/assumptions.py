@@ -6,7 +6,7 @@ that string, and the freed memory must not be counted twice.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from functools import cached_property
+from functools import cached_property, partial
 
 from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import (
@@ -28,12 +28,13 @@ def transaction_of(command: Part) -> int | None:
     return step.number if isinstance(step, RESERVING) else None
 
 
-def later_growth(command: Part, store: StateMachine) -> int:
-    """Return the memory that a large transaction still needs after a step that reserves a part."""
+def later_growth(command: Part, store: StateMachine, prefixes: tuple[bytes, ...]) -> int:
+    """Return what a large transaction still needs in some databases, after it reserves a part."""
     step: Part = command.op if type(command) is IdempotentCommand else command
     if type(step) is not TransactionReservation:
         return 0
-    return store.unreserved_bytes(step.number, "commit") - step.growth(store)
+    unreserved = partial(store.keyspace.transactions.unreserved_bytes, step.number)
+    return unreserved("commit", prefixes) - unreserved(step.step, prefixes)
 
 
 class Assumptions:

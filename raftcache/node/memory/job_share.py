@@ -6,6 +6,7 @@ from raftcache.node.context import NodeContext
 from raftcache.operations import JobWrite
 from raftcache.store.model.commands import RESERVING, Part
 
+from .assumptions import later_growth
 from .exemptions import storing_parts
 from .explanation import explain_job_share
 from .job_reserve import RESERVE_PERCENT, JobReserve
@@ -48,16 +49,17 @@ class JobShare:
         limit = self._node.limits.job_bytes_max
         self.reserve.update(limit=limit, size=limit * RESERVE_PERCENT // 100, used=self._used_bytes)
 
-    def room(self, kind: JobWrite | None) -> int:
+    def room(self, command: Part, kind: JobWrite | None) -> int:
         """Return how many bytes a write of this kind may add to the job databases.
 
-        Log entries that are not applied yet are not taken into account.
+        Log entries that are not applied yet are not taken into account. A large transaction that
+        would exceed the limit in a later step has no room, so that nothing is evicted for it.
         """
         limits = self._node.limits
         self.update_reserve()
         room = self.reserve.room(kind, limits.request_bytes)
         if kind != "worker":
-            return room
+            return room - later_growth(command, self._node.store, self._prefixes)
         usable = limits.cache_bytes * (100 - KEPT_FREE_PERCENT) // 100
         return max(room, usable - self._node.store.data_bytes)
 

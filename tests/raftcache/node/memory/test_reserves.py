@@ -150,7 +150,8 @@ def test_when_a_saved_reserve_is_replaced_or_deleted(node, limit, used, changes)
 def test_only_workers_may_fill_nine_tenths_of_the_cache_with_jobs(node, kind, data_bytes, room):
     node.store.keyspace.table.job_bytes, node.store.data_bytes = 39_000, data_bytes
 
-    assert (JobShare(node).free_bytes, JobShare(node).room(kind)) == (1_000, room)
+    share = JobShare(node)
+    assert (share.free_bytes, share.room(Set(b"key", b""), kind)) == (1_000, room)
 
 
 def test_open_transactions_count_towards_the_share_of_jobs(node):

@@ -1,8 +1,10 @@
 """Eviction spares the keys that may be locks and logins."""
 
+from functools import partial
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from raftcache.node.memory.explanation import SPARED_KEYS
 from raftcache.store.collections.actions import Push
@@ -193,6 +195,31 @@ def test_nothing_is_evicted_for_a_large_transaction_that_a_later_step_would_refu
 
     assert reply["ok"] == fits
     assert (len(store.values) == 30) != fits
+
+
+@pytest.mark.parametrize("kind", ["new_job", "delayed_job", "other"])
+@pytest.mark.parametrize(
+    ("percent", "mebibytes", "fits"), [(50, 15, True), (50, 25, False), (100, 50, False)]
+)
+def test_nothing_is_evicted_for_a_large_transaction_that_a_job_database_would_refuse(
+    kind, percent, mebibytes, fits
+):
+    store, value = MemoryStore(cache_bytes=30 << 20, eviction="volatile-lru"), bytes(2**20 - 250)
+    jobs = {"never_evict": (JOBS.decode(),), "max_job_percent": percent}
+    store.server.limits = replace(store.server.limits, **jobs)
+    for number in range(30):
+        store.set(b"page%d" % number, value, ttl_ms=DAY_MS)
+    step = partial(store.ask, "redis_transaction", job_write=kind)
+    step(step="begin", databases=[1])
+    for number in range(mebibytes):
+        chunk = [{"op": "set", "key": JOBS + b"%d" % number, "value": value}]
+        assert step(step="execute", do=chunk)["ok"]
+
+    while (reply := step(step="reserve")).get("succeeded") is False:
+        pass
+
+    assert reply["ok"] == fits
+    assert (sum(key.startswith(b"page") for key in store.values) == 30) != fits
 
 
 def test_a_refusal_is_explained_and_raises_the_alarm_until_there_is_room():
