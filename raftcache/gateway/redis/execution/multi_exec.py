@@ -7,7 +7,7 @@ from itertools import chain
 from typing import Any, Final
 
 from raftcache.client.raw import Operation
-from raftcache.errors import NoSpace, OverQuota, RequestError, TooLarge
+from raftcache.errors import OverQuota, RequestError, TooLarge
 from raftcache.gateway.redis.backend.backend import REQUEST_BYTES_MIN
 from raftcache.gateway.redis.backend.drain import withhold
 from raftcache.gateway.redis.backend.reservations import Reservation
@@ -210,8 +210,9 @@ class _Exec:
                 return await self._execute(reservation, is_large=is_large)
             except SPLIT_CAUSES as error:
                 refusal = error.with_traceback(None)  # The traceback keeps all plans in memory.
-            # A full disk prevents large transactions, but must not prevent reading.
-            may_split = self._may_split or (not self._writes and isinstance(refusal, NoSpace))
+            # What prevents large transactions, such as a full disk, must not prevent reading.
+            is_unavailable = isinstance(refusal, atomic.NO_TRANSACTIONS)
+            may_split = self._may_split or (is_unavailable and not self._writes)
             if may_split and (reply := await self._split(reservation, refusal)) is not None:
                 self._client.gateway.counters.split_transactions += 1
                 return reply

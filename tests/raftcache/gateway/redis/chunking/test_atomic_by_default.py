@@ -103,7 +103,7 @@ def test_on_a_full_disk_only_deletions_run_key_by_key(cluster, call, monkeypatch
     assert count_old(cluster) == (0 if deletes else LIMIT + 1)
 
 
-@pytest.mark.parametrize("code", ["no_space", "forbidden"])
+@pytest.mark.parametrize("code", ["no_space", "forbidden", "unsupported"])
 @pytest.mark.usefixtures("_too_large_for_a_request")
 def test_large_reads_work_without_large_transactions(cluster, code):
     cluster.refuse(is_step, code)
@@ -114,20 +114,22 @@ def test_large_reads_work_without_large_transactions(cluster, code):
     )
 
     assert (values.count(b"old"), count) == (LIMIT + 1, b":151\r\n")
-    assert executed == b"*1\r\n" + values if code == "no_space" else names_both_ways_out(executed)
+    assert executed == b"*1\r\n" + values
 
 
-@pytest.mark.parametrize("count", [90, LIMIT], ids=["one request", "large transaction"])
+@pytest.mark.parametrize("count", [20, 90, LIMIT], ids=["small", "one request", "large"])
 @pytest.mark.parametrize("cluster", ["refuse", "split"], indirect=True)
-def test_mset_of_more_than_the_cache_changes_nothing_without_the_setting(cluster, count, request):
-    force_setattr(cluster.store.server.limits, "cache_bytes", 1_000_000)
+@pytest.mark.parametrize("call", ["MSET", "EXEC"])
+def test_more_than_the_cache_changes_nothing_without_the_setting(cluster, call, count, request):
+    force_setattr(cluster.store.server.limits, "cache_bytes", 300_000)
     force_setattr(cluster.store.server.limits, "eviction", "allkeys-lru")
     names = [f"other{number}" for number in range(count)]
+    command = mset(names, "v" * 20_000)
 
-    [reply] = run(cluster.wire, mset(names, "v" * 20_000))
+    reply = run(cluster.wire, command if call == "MSET" else f"MULTI; {command}; EXEC")[-1]
 
     if request.node.callspec.params["cluster"] == "split":
-        assert reply == OK
+        assert reply.endswith(OK)
     else:
         assert reply.startswith(b"-OOM ")
         assert names_both_ways_out(reply)
