@@ -5,12 +5,17 @@ store would do that without recording the attempts (``store.job_claims``).
 """
 
 import random
+from collections import Counter
 from typing import Final
+from weakref import WeakKeyDictionary
 
 from raftcache.limits import ATTEMPTS_MAX
 
 RETRY_DELAY_S_MAX: Final = 3_600.0
 """The delay of a failed job doubles up to this."""
+FREE_CANCELLATIONS: Final = 10
+"""How often a client may cancel one job without using up an attempt."""
+_COUNTED_JOBS_MAX: Final = 10_000
 
 _random = random.SystemRandom()  # differs between forked workers
 
@@ -35,3 +40,19 @@ class RetryPolicy:
         """Return the delay of a job that has failed this often."""
         doubled = min(self.delay * 2.0 ** min(attempts - 1, 64), RETRY_DELAY_S_MAX)
         return max(self.delay, doubled) * _random.uniform(1, 1.5)
+
+
+_cancellations: Final[WeakKeyDictionary[object, Counter[bytes]]] = WeakKeyDictionary()
+
+
+def note_cancellation(client: object, job_key: bytes) -> bool:
+    """Count that a client has cancelled a job, and return whether that may be a shutdown.
+
+    ``asyncio.timeout`` around a job's block raises the same exception as a shutdown. But the client
+    then takes the job again, which would keep the first place of its queue for ever.
+    """
+    counts = _cancellations.setdefault(client, Counter())
+    if len(counts) > _COUNTED_JOBS_MAX:
+        counts.clear()
+    counts[job_key] += 1
+    return counts[job_key] <= FREE_CANCELLATIONS

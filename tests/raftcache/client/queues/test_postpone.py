@@ -278,6 +278,29 @@ def test_cancelled_block_costs_no_attempt_and_no_delay(worker, error):
     assert not worker.cache._root._sessions.undos
 
 
+@pytest.mark.parametrize("limit", ["timeout", "wait_for"])
+def test_job_that_always_exceeds_a_timeout_around_its_block_fails_in_the_end(node, limit):
+    async def hang(job):
+        async with job:
+            await asyncio.Event().wait()
+
+    async def main():
+        taken = []
+        async with AsyncClient(node.endpoint, timeout=BOUND_S) as cache:
+            await cache.queue("mail").put("hangs")
+            while len(taken) < 20 and (job := await cache.queue("mail", max_attempts=2).get(0)):
+                taken.append(job.attempt)
+                with suppress(TimeoutError):
+                    if limit == "wait_for":
+                        await asyncio.wait_for(hang(job), 0.01)
+                    else:
+                        async with asyncio.timeout(0):
+                            await hang(job)
+            return taken, len(await cache.queue("mail").failed())
+
+    assert asyncio.run(main()) == ([1] * 10 + [1, 2], 1)
+
+
 @pytest.mark.parametrize(
     "error",
     [
