@@ -11,11 +11,13 @@ from typing import Final
 from raftcache.common.formats.job_keys import DATA, JOBS, job_key, parse_key, parse_state
 from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
 from raftcache.common.process.progress import with_progress
+from raftcache.operations import REDIS_PREFIXES
 from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
 from raftcache.store.collections.actions import DELIVERIES
 from raftcache.store.machine import StateMachine
 from raftcache.store.model.commands import (
     ON_COLLECTIONS,
+    RESERVING,
     ClaimJob,
     CollectionMove,
     CollectionWrite,
@@ -78,6 +80,14 @@ def only_delivers(command: Part) -> bool:
     """Return whether a command stores nothing but the pending entries of consumer groups."""
     return all(
         type(op) is CollectionWrite and type(op.action) in DELIVERIES
+        for op in storing_parts(command)
+    )
+
+
+def writes_to_redis(command: Part) -> bool:
+    """Return whether a command stores a value in a Redis database, or in a large transaction."""
+    return any(
+        isinstance(op, RESERVING) or getattr(op, "key", b"").startswith(REDIS_PREFIXES)
         for op in storing_parts(command)
     )
 

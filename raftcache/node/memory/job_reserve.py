@@ -1,8 +1,11 @@
-"""The memory reserve that lets workers drain the job databases after a limit is reached.
+"""The memory reserve that lets workers drain a backlog after a limit is reached.
 
 The gateway classifies each write (``gateway.redis.jobs.job_writes``), and ``USABLE_PERCENT``
 says how much of the reserve each kind of write may use. Producers are refused first and workers
 last, so a write with a lower priority can't use up the memory that workers need.
+
+The reserve above ``cache.max_bytes`` depends on no setting: the kind of a write alone admits it, in
+any Redis database. Only the job databases have a share, with a second reserve.
 """
 
 from typing import Final

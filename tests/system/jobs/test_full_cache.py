@@ -44,26 +44,29 @@ def jobs(request, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("limit", "delay_seconds"), [(WHOLE_CACHE, 0), (JOB_SHARE, 1)], ids=["cache", "share, delayed"]
+    ("database", "limit", "delay_seconds"),
+    [(0, WHOLE_CACHE, 0), (15, JOB_SHARE, 1)],
+    ids=["cache", "share, delayed"],
 )
 def test_a_new_worker_runs_all_accepted_jobs_while_the_sender_keeps_the_memory_full(
-    jobs, limit, delay_seconds, tmp_path, monkeypatch
+    jobs, database, limit, delay_seconds, tmp_path, monkeypatch
 ):
     monkeypatch.setenv("JOB_BYTES", str(JOB_BYTES))
     monkeypatch.setenv("DELAY", str(delay_seconds))
+    never_evict = NEVER_EVICT if database else []
     with Nodes(tmp_path, 1, durability="memory") as nodes:
-        write_settings(nodes["n1"], cache={"never_evict": NEVER_EVICT, **limit})
+        write_settings(nodes["n1"], cache={"never_evict": never_evict, **limit})
         nodes.start()
         with (
-            RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as of_sender,
-            RedisGateway(nodes.endpoints, never_evict=NEVER_EVICT) as of_worker,
+            RedisGateway(nodes.endpoints, never_evict=never_evict) as of_sender,
+            RedisGateway(nodes.endpoints, never_evict=never_evict) as of_worker,
         ):
-            jobs.start(SENDER, f"{of_sender.redis_url}/15")
+            jobs.start(SENDER, f"{of_sender.redis_url}/{database}")
             send_until(jobs, jobs.refused, "the sender is refused")
             backlog = set(jobs.accepted())
             assert backlog
 
-            jobs.start(WORKERS[0], f"{of_worker.redis_url}/15")
+            jobs.start(WORKERS[0], f"{of_worker.redis_url}/{database}")
             send_until(jobs, lambda: jobs.runs().keys() >= backlog, "the backlog has run")
 
             wait_until(lambda: not jobs.unanswered(), "the sender has finished")

@@ -36,6 +36,18 @@ def test_a_job_in_a_cache_database_is_noticed_without_a_worker(system, nodes, tm
     assert (found["database"], list(map(str.lower, found["systems"]))) == (1, [system])
 
 
+@pytest.mark.parametrize("system", ["huey", "sidekiq"])
+def test_an_idle_worker_is_recognized_without_any_job(system, nodes, tmp_path):
+    def systems():
+        found = nodes.done("n1", "status")["jobs"]["unprotected"]
+        return [name.lower() for database in found for name in database["systems"]]
+
+    with RedisGateway(nodes.endpoints) as gateway, JobSystem(system, tmp_path) as jobs:
+        jobs.start(WORKERS[0], f"{gateway.redis_url}/0")
+
+        wait_until(lambda: systems() == [system], "the library is known")
+
+
 @pytest.mark.parametrize("system", ["celery", "bullmq"])
 def test_the_workers_at_two_gateways_are_counted(system, nodes, tmp_path):
     def workers_of_served_queues():

@@ -198,10 +198,21 @@ def test_a_merged_request_does_not_pass_freed_memory_on_to_a_producer(percent, l
     assert cache.write(None, *exchange)["ok"]
 
 
-def test_the_reserve_is_only_for_job_databases():
-    cache = Cache(100)
+@pytest.mark.parametrize("never_evict", [(), ("redis/14/",)])
+def test_workers_have_the_reserve_in_a_database_that_no_setting_names(never_evict):
+    cache = Cache(50)
+    cache.configure(never_evict=never_evict, eviction="volatile-lru")
     assert cache.fill_to(CACHE_BYTES)
-    assert not cache.write("worker", {"op": "set", "key": b"kept/1", "value": b""})["ok"]
+    refusal = cache.write(None, {"op": "set", "key": b"redis/15/record", "value": b""})
+    assert refusal["has_job_reserve"]
+    assert not cache.fill_to(CACHE_BYTES + 1, "new_job")
+
+    assert cache.fill_to(CACHE_BYTES * 5 // 4, "worker")
+    cache.restart()
+
+    assert not cache.fill_to(CACHE_BYTES * 5 // 4 + 1, "worker")
+    assert cache.fill_to(CACHE_BYTES // 2)
+    assert cache.saved_reserves() == []
 
 
 def test_other_keys_stay_and_do_not_count_for_the_share():

@@ -154,8 +154,8 @@ def test_locks_use_the_last_byte_of_their_reserve_in_the_entry_of_a_worker():
     assert Leader().offer(put(JOBS + b"a"), *locks, kind="worker") == "admitted refused admitted"
 
 
-def test_only_writes_to_job_databases_use_the_reserve_of_workers():
-    writes = [put(b"a"), put(JOBS + b"a"), put(JOBS + b"b", 501), put(JOBS + b"b", 500)]
+def test_only_writes_to_redis_databases_use_the_reserve_of_workers():
+    writes = [put(b"a"), put(b"redis/0/a"), put(JOBS + b"b", 501), put(JOBS + b"b", 500)]
 
     assert Leader().offer(*writes, kind="other") == "refused admitted refused admitted"
 
@@ -221,7 +221,7 @@ def test_a_refusal_raises_an_alarm_unless_the_write_could_never_fit(
     [
         ({"version": JOB_RESERVE_VERSION}, True),
         ({"version": JOB_RESERVE_VERSION - 1}, None),
-        ({"never_evict": ()}, None),
+        ({"never_evict": ()}, True),
     ],
 )
 def test_a_refusal_tells_the_gateway_what_else_it_can_try(settings, has_reserve):
