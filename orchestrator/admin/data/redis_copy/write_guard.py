@@ -212,13 +212,14 @@ class WriteGuard:
         return dict(zip(keys, results, strict=True))
 
     def delete_unused_receipts(self, session: Session) -> None:
-        """Delete the receipts of batches whose keys have all been changed or deleted."""
+        """Delete the receipts of batches that neither created nor last wrote an existing key."""
         if not (self.has_jobs or self.is_repeated_import):
             return  # Its few unused receipts are not worth listing a whole cache.
         unused = self._receipts()  # Before the keys, because another import may be adding both.
         for items in self._pages(b""):
             for item in items:
                 unused.pop(item.mod_rev, None)
+                unused.pop(item.create_rev, None)
         self._client.delete_unchanged(session, ((key, rev) for rev, key in unused.items()))
 
     def _receipts(self) -> dict[int, bytes]:

@@ -163,7 +163,8 @@ def test_keys_of_other_databases_are_replaced_and_counted(shell, source, site, c
 
 def test_import_replaces_its_own_keys_after_the_source_has_changed(shell, source, target, cache):
     source.fill()
-    shell.document("import", source.url, *TO_JOBS)
+    for _ in range(2):  # The receipts of the import that created a key stay too.
+        shell.document("import", source.url, *TO_JOBS)
     receipts = cache.count(RECEIPTS_PREFIX)
     source.run(
         "LPOP long-list", "RPUSH long-list new", "DEL set", "SET set string", "XADD stream * f 1"
@@ -427,10 +428,10 @@ def test_keys_that_the_source_has_lost_fail_an_import_until_force_deletes_them(
     shell, source, site, database, is_emptied
 ):
     command = "import", source.url, "--map-db", f"0:{database}"
-    source.run("SET login 1 EX 3600", "RPUSH payouts job", "MSET changed 1 other 1")
+    source.run("SET login 1 EX 3600", "RPUSH payouts job", "MSET recreated 1 other 1")
     shell.document(*command)
-    source.run("DEL login payouts changed", *["DEL other"] * is_emptied)
-    site.run(f"SELECT {database}", "MSET changed 2 new 1")
+    source.run("DEL login payouts recreated", *["DEL other"] * is_emptied)
+    site.run(f"SELECT {database}", "DEL recreated", "MSET recreated 2 new 1")
     gone = sorted(["login", "payouts", *["other"] * is_emptied])
 
     for options in (("--dry-run",), (), ()):
@@ -441,7 +442,26 @@ def test_keys_that_the_source_has_lost_fail_an_import_until_force_deletes_them(
 
     assert any(f"would delete {len(gone)} keys" in text for text in predicted["warnings"])
     assert any(f"deleted {len(gone)} keys" in text for text in report["warnings"])
-    assert set(site.strings("KEYS", "*")) == {b"changed", b"new", *[b"other"] * (not is_emptied)}
+    assert set(site.strings("KEYS", "*")) == {b"recreated", b"new", *[b"other"] * (not is_emptied)}
+    shell.document(*command)
+
+
+@pytest.mark.parametrize("imports", [1, 2])
+@pytest.mark.parametrize("database", [0, 15])
+def test_remaining_keys_that_a_rehearsal_has_changed_are_reported_but_never_deleted(
+    shell, source, site, database, imports
+):
+    command = "import", source.url, "--map-db", f"0:{database}"
+    source.run("SET login 1 EX 3600", "RPUSH payouts first second")
+    for _ in range(imports):
+        shell.document(*command)
+    site.run(f"SELECT {database}", "SET login 1 EX 7200", "LPOP payouts")
+    source.run("DEL login payouts", "SET other 1")
+
+    for options in (("--dry-run",), (), ("--force",), ("--force", "--dry-run"), ()):
+        report = shell.document(*command, *options, code=1)
+        assert problems(report) == {"changed_keys_remain": ["login", "payouts"]}
+    assert site.ask("DEL", "login", "payouts") == b":2\r\n"
     shell.document(*command)
 
 
@@ -525,7 +545,8 @@ def test_same_file_replaces_its_unchanged_keys_and_caches(
         before_transaction(patch, 3, interrupt)  # The first one is too large, and is split.
         shell.document("import", str(exported), code=2)
     assert site.ask("EXISTS", "celery", "result") == b":1\r\n"
-    shell.document("import", str(exported))
+    for _ in range(2):  # The receipts of the import that created a key stay too.
+        shell.document("import", str(exported))
     receipts = cache.count(RECEIPTS_PREFIX)
     cache.set_many({"native": "new", "redis/1/page": "new"})
 
