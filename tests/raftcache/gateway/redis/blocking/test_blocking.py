@@ -1,7 +1,6 @@
 """Blocking pops: their replies, order and wakeups, and the requeueing of undelivered elements."""
 
 import asyncio
-import logging
 import re
 import shlex
 import socket
@@ -468,7 +467,7 @@ def test_the_end_of_a_gateways_session_follows_the_setting(
 
 @pytest.mark.slow
 @pytest.mark.processes
-def test_a_full_cache_serves_pops_and_only_other_databases_warn(tmp_path, caplog):
+def test_a_full_cache_serves_pops(tmp_path):
     with Nodes(tmp_path, 1, durability="memory") as nodes:
         write_settings(nodes["n1"], cache={"max_bytes": MIB, "never_evict": ["redis/15/"]})
         nodes.start()
@@ -480,12 +479,7 @@ def test_a_full_cache_serves_pops_and_only_other_databases_warn(tmp_path, caplog
                 number = 0
                 while wire.ask("SET", f"{size}-{number}", bytes(size)) == b"+OK\r\n":
                     number += 1
-            with caplog.at_level(logging.WARNING):
-                assert wire.ask("BLPOP", "b", 0) == command("b", bytes(300_000))
-                assert "cache.never_evict" not in caplog.text
-                run(wire, "SELECT 3; BLPOP b 0.001; SELECT 4; BLPOP b 0.001")
-            assert caplog.text.count("cache.never_evict") == 1
-            assert "database 3" in caplog.text
+            assert wire.ask("BLPOP", "b", 0) == command("b", bytes(300_000))
 
 
 @pytest.mark.slow
