@@ -1,6 +1,6 @@
 """The settings of one simulated run; by default nothing fails."""
 
-from typing import Annotated
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -11,7 +11,7 @@ from raftcache.settings import DEFAULTS, Durability, Eviction, Limits, ReadLease
 from raftcache.sizing import Sizing
 
 NO_LIMIT_BYTES = 512 * 1024 * 1024
-JOB_DATABASE = 15
+JOB_DATABASE: Final = 15
 JOB_DATABASE_PREFIX = f"redis/{JOB_DATABASE}/"
 
 
@@ -157,6 +157,9 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """How many Redis clients use a cache database."""
     workers: tuple[str, ...] = ()
     """The model of each worker; see ``gateways.job_clients``. Each model has one producer."""
+    database_of_jobs: Literal[0, 15] = JOB_DATABASE
+    """15: a job database. 0: the database of the cache clients, with an empty ``never_evict``. The
+    gateways then have to recognize the libraries, which the model ``group`` does not show."""
     small_input_bytes: Annotated[int, msgspec.Meta(ge=0)] = 0
     """From which size on the gateways make input wait. Their other limits for input shrink with it.
     0: the shipped limits, which no simulated client reaches."""
@@ -183,7 +186,7 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
             cache_bytes=self.cache_bytes,
             eviction=self.eviction,
             history_bytes=self.history_bytes,
-            never_evict=(JOB_DATABASE_PREFIX,) if self.gateways else (),
+            never_evict=(JOB_DATABASE_PREFIX,) if self.gateways and self.database_of_jobs else (),
         )
 
     def sizing(self) -> Sizing:
@@ -194,6 +197,11 @@ class Profile(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
             "snapshot_wal_bytes": self.snapshot_log_bytes,
         }
         return msgspec.convert(settings, Sizing)
+
+    @property
+    def prefix_of_jobs(self) -> str:
+        """Return the prefix of the keys that the workers behind gateways use."""
+        return f"redis/{self.database_of_jobs}/"
 
     @property
     def is_full(self) -> bool:

@@ -14,7 +14,7 @@ import msgspec
 from .aliases import alias_of, name_of
 from .gateways.aims import AIMS
 from .gateways.faults import GATEWAY_FAULTS
-from .gateways.job_clients import MODELS
+from .gateways.job_clients import LIBRARY_QUEUES, MODELS
 from .nemesis.all_faults import (
     ADMIN_WRITES,
     COMPANIONS,
@@ -343,8 +343,12 @@ _draw_quiet_gateways = _variant(
 
 
 def draw_gateways(random: Random) -> Profile:
-    """Draw a profile with Redis gateways, which are mostly busy."""
-    return (_draw_quiet_gateways if random.random() < 0.25 else _draw_busy_gateways)(random)
+    """Draw a profile with Redis gateways, which are mostly busy, and mostly have a job database."""
+    drawn = (_draw_quiet_gateways if random.random() < 0.25 else _draw_busy_gateways)(random)
+    if random.random() < 0.6:
+        return drawn
+    workers = tuple(model for model in drawn.workers if model in LIBRARY_QUEUES)
+    return msgspec.structs.replace(drawn, database_of_jobs=0, workers=workers)
 
 
 def _with_learners(base: str, kinds: tuple[str, ...], **fields: Any) -> Draw:

@@ -8,7 +8,6 @@ from typing import Final
 import msgspec
 
 from ..nemesis.injector import FaultInjector, Inject, Kind
-from ..profile import JOB_DATABASE_PREFIX
 from ..world.io_threads import SimulatedWriter
 from .client_socket import ClientSocket
 from .gateway import GatewayProcess
@@ -175,7 +174,7 @@ def fill_memory(faults: FaultInjector, random: Random) -> bool:
 
     def fill(shares: tuple[int, ...], _call: object = None) -> None:
         if shares and faults.running:
-            key = f"{JOB_DATABASE_PREFIX}result-{len(cluster.calls)}"
+            key = f"{cluster.profile.prefix_of_jobs}result-{len(cluster.calls)}"
             value = "." * (cluster.profile.cache_bytes // shares[0])
             write = {"op": "set", "key": key, "value": value, "ttl_ms": ttl_ms}
             call = cluster.request(leader, "group", do=[write], job_write="worker")

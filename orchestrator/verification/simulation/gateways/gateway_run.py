@@ -7,14 +7,14 @@ from random import Random
 from typing import Final
 
 from ..nemesis.injector import FaultInjector
-from ..profile import CALM, JOB_DATABASE
+from ..profile import CALM
 from ..workload.clients import Workload
 from .aims import Aims
 from .cache_clients import CacheClient
 from .client_socket import NEVER
 from .event_loop import SimulatedLoop
 from .gateway import GatewayProcess, SimulatedGateway
-from .job_clients import MODELS, JobLog, Worker, produce
+from .job_clients import MODELS, JobLog, Worker, key_of, produce
 from .job_verdict import JobVerdict
 from .observer import Observer
 from .redis_client import RedisClient
@@ -99,7 +99,7 @@ class GatewayRun:
                 f"r{number}", client, self._workload.history, self._fork_random()
             ).step
         for number, queue in enumerate(dict.fromkeys(profile.workers)):
-            client = self._connector(number, JOB_DATABASE)()
+            client = self._connector(number, profile.database_of_jobs)()
             yield partial(produce, client, queue, self._log, self._fork_random())
 
     async def _send(self, step: Callable[[], Awaitable[None]]) -> None:
@@ -107,7 +107,7 @@ class GatewayRun:
             await step()
 
     async def _work(self, model: str, number: int) -> None:
-        connect = self._connector(number, JOB_DATABASE)
+        connect = self._connector(number, self._cluster.profile.database_of_jobs)
         worker = Worker(f"w{number}", connect, self._log, self._fork_random())
         while self._are_workers_running:
             await MODELS[model](worker)
@@ -138,10 +138,11 @@ class GatewayRun:
 
     def _unfinished(self) -> str:
         """Return a promise that is not fulfilled yet; "": there is none."""
+        queues = [key_of(model, self._cluster.profile) for model in MODELS]
         promises = {
             "every gateway serves": all(each.process.is_serving for each in self._gateways),
             "every command is answered": all(task.done() for task in self._senders),
-            "the backlog drains": not any(map(self._observer.stored, MODELS)),
+            "the backlog drains": not any(map(self._observer.stored, queues)),
             "no pop stays unacknowledged": all(
                 pop.end_us < NEVER for pop in self._observer.pops.values()
             ),

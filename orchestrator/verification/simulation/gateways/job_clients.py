@@ -6,23 +6,35 @@
 - ``move``: it moves the job to a list of started jobs, as RQ does.
 - ``group``: it reads a stream in a consumer group, and claims the entries that others have left.
 
-Each model has a queue of that name. The other keys have the names that the libraries use, because
-the gateway recognizes workers by them.
+In a job database, each model has a queue of that name. The other keys have the names that the
+libraries use, because the gateway recognizes workers by them. In a cache database, the queues have
+such names too.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
 from random import Random
 from typing import Final
 
 from ...checker.consumer_group import Acknowledgement, DeliveryKind, EntryDelivery, GroupHistory
 from ...checker.redis_jobs import Sent
+from ..profile import Profile
 from .client_socket import NEVER, Exchange, Purpose
 from .redis_client import RedisClient, Words
 
 RECORDS: Final = "unacked"
 STARTED: Final = "rq:queue:move:intermediate"
+LIBRARY_QUEUES: Final = {
+    "pop": "huey.redis.pop",
+    "record": "celery",
+    "lookup": "huey.redis.lookup",
+    "move": "rq:queue:move",
+}
+"""The queue of each model in a cache database."""
+CELERY_FIELD: Final = ' "delivery_tag": "'
+"""Celery's queues can have any name, so only the payload shows that an element is a task."""
 GROUP: Final = "workers"
 BLOCK_SECONDS: Final = 1
 CLAIM_AFTER_MS: Final = 3_000
@@ -60,7 +72,12 @@ class JobLog:
 
 def name_in(payload: str) -> str:
     """Return the name of the job with this payload."""
-    return payload.rstrip(".")
+    return payload.rstrip(".").removesuffix(CELERY_FIELD)
+
+
+def key_of(queue: str, profile: Profile) -> str:
+    """Return the name of a model's queue in the database of the jobs."""
+    return queue if profile.database_of_jobs else LIBRARY_QUEUES.get(queue, queue)
 
 
 async def produce(client: RedisClient, queue: str, log: JobLog, random: Random) -> None:
@@ -68,7 +85,9 @@ async def produce(client: RedisClient, queue: str, log: JobLog, random: Random) 
     job = Job(f"{queue}-{len(log.jobs)}", queue)
     log.jobs[job.name] = job
     profile = client.gateway.cluster.profile
-    payload = job.name.ljust(PAYLOAD_BYTES + profile.value_bytes, ".")
+    key = key_of(queue, profile)
+    payload = job.name + CELERY_FIELD * (key == "celery")
+    payload = payload.ljust(PAYLOAD_BYTES + profile.value_bytes, ".")
     if queue == "group":
         log.group.sent[job.name] = sent = Sent(is_element=True, is_message=False, sent_s=0)
         job.enqueues.append(await client.send("enqueue", ("XADD", queue, "*", "job", payload)))
@@ -76,7 +95,7 @@ async def produce(client: RedisClient, queue: str, log: JobLog, random: Random) 
             sent.outcome = "accepted" if outcome == "ok" else "refused"
     else:
         for _ in range(random.randint(1, 2)):
-            job.enqueues.append(await client.send("enqueue", ("LPUSH", queue, payload)))
+            job.enqueues.append(await client.send("enqueue", ("LPUSH", key, payload)))
             if job.enqueues[-1].outcome != "unknown":
                 break
     await asyncio.sleep(random.randint(*profile.think_us) / 1e6)
@@ -91,12 +110,13 @@ class Worker:
         self._name = name
         self._pops, self._writes = connect(), connect()
         self._gateway = self._pops.gateway
+        self._key_of = partial(key_of, profile=self._gateway.cluster.profile)
         self._log = log
         self._random = random
 
     async def only_pop(self) -> None:
         """Pop a job and run it."""
-        if pop := await self._take("pop", ("BRPOP", "pop", BLOCK_SECONDS)):
+        if pop := await self._take("pop", ("BRPOP", self._key_of("pop"), BLOCK_SECONDS)):
             await self._run(self._log.jobs[name_in(pop.reply[1])], pop)
 
     async def pop_and_record(self) -> None:
@@ -129,7 +149,7 @@ class Worker:
 
     async def move(self) -> None:
         """Move a job to the started jobs, run it, and remove it there."""
-        command = ("BLMOVE", "move", STARTED, "RIGHT", "LEFT", BLOCK_SECONDS)
+        command = ("BLMOVE", self._key_of("move"), STARTED, "RIGHT", "LEFT", BLOCK_SECONDS)
         if pop := await self._take("move", command):
             await self._run(self._log.jobs[name_in(pop.reply)], pop)
             await self._writes.send("write", ("LREM", STARTED, 1, pop.reply))
@@ -154,7 +174,7 @@ class Worker:
                 history.acknowledgements.append(Acknowledgement(entry_id, ack.sent_us, *answer))
 
     async def _pop_and_stall(self, queue: str) -> Exchange | None:
-        if pop := await self._take("pop", ("BRPOP", queue, BLOCK_SECONDS)):
+        if pop := await self._take("pop", ("BRPOP", self._key_of(queue), BLOCK_SECONDS)):
             self._gateway.on_moment("pop.before_record", self._gateway)
             await self._spend(STALL_SECONDS)
             self._gateway.on_moment("record.before_send", self._gateway)

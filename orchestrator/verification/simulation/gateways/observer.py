@@ -8,7 +8,6 @@ from raftcache.raft.types import Entry
 
 from ..cluster import SimulatedCluster
 from ..invariants.model_collections import ModelCollection
-from ..profile import JOB_DATABASE_PREFIX
 from .client_socket import NEVER
 from .gateway import GatewayProcess, SimulatedGateway
 from .job_clients import name_in
@@ -64,7 +63,7 @@ class Observer:
 
     def stored(self, key: str) -> list[str]:
         """Return the names of the jobs in a list or hash, or the IDs in a stream."""
-        record = self._model.keys.get((JOB_DATABASE_PREFIX + key).encode())
+        record = self._model.keys.get((self._cluster.profile.prefix_of_jobs + key).encode())
         if record is None or not isinstance(record.value, ModelCollection):
             return []
         return [name_in(member.decode("latin-1")) for member, _ in record.value.elements]

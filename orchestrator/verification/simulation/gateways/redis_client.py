@@ -80,7 +80,8 @@ class RedisClient:
             record.message(f"{self.gateway.name} <- {asked} (sent at {exchange.sent_us}): {answer}")
 
     def _check_patience(self, exchange: Exchange) -> None:
-        """Check that a command in a job database is not given up at its first deadline."""
-        if self._database and isinstance(reply := exchange.reply, ErrorReply) and reply.gives_up:
+        """Check that a command for jobs is not given up at its first deadline."""
+        is_for_jobs = self._database or exchange.purpose != "other"
+        if is_for_jobs and isinstance(reply := exchange.reply, ErrorReply) and reply.gives_up:
             has_waited = exchange.answered_us - exchange.sent_us > 2 * DEADLINE_US
             assert has_waited, f"a command in a job database waits through an outage: {reply}"

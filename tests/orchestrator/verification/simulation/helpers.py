@@ -29,6 +29,7 @@ def with_gateways(**changes):
         "gateways": 2,
         "cache_clients": 2,
         "workers": ["record", "record", "pop", "move", "group"],
+        "database_of_jobs": 15,
         "think_us": [0, 600_000],
         "faults": [],
         "fault_pause_us": [1_000_000, 3_000_000],

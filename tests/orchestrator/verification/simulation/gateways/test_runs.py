@@ -12,7 +12,7 @@ import pytest
 
 from orchestrator.verification.simulation.gateways.aims import AIMS
 from orchestrator.verification.simulation.gateways.faults import GATEWAY_FAULTS
-from orchestrator.verification.simulation.gateways.job_clients import MODELS
+from orchestrator.verification.simulation.gateways.job_clients import LIBRARY_QUEUES, MODELS
 from orchestrator.verification.simulation.gateways.replacements import _references
 from orchestrator.verification.simulation.profiles import draw_profile
 from orchestrator.verification.simulation.run import RunOptions, run_seed
@@ -46,6 +46,17 @@ def test_guarantees_hold_for_the_fixed_seeds(seed):
 def test_guarantees_hold_under_each_single_fault_kind(kind):
     outcome = run_and_check(1, with_gateways(faults=[kind], cache_bytes=100_000))
 
+    assert outcome.faults[kind] >= 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["outage", "kill_gateway", "fill_memory", "fill_all_disks"])
+def test_guarantees_hold_in_a_database_that_no_setting_names(kind):
+    unnamed = {"database_of_jobs": 0, "workers": list(LIBRARY_QUEUES)}
+
+    outcome = run_and_check(1, with_gateways(**unnamed, faults=[kind], cache_bytes=100_000))
+
+    assert outcome.profile.limits().never_evict == ()
     assert outcome.faults[kind] >= 1
 
 
@@ -93,6 +104,7 @@ def test_drawn_profiles_cover_all_faults_aims_and_workers():
     assert {aim for profile in profiles for aim in profile.aims} == set(AIMS)
     assert {model for profile in profiles for model in profile.workers} == set(MODELS)
     assert {profile.gateways for profile in profiles} == {1, 2}
+    assert {profile.database_of_jobs for profile in profiles} == {0, 15}
 
 
 @pytest.mark.processes
