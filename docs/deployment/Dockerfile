@@ -2,7 +2,7 @@
 #   docker build --file docs/deployment/Dockerfile --tag raftcache:1.1.0 .
 # It runs one node by default. With a password in RAFTCACHE_PASSWORD, this runs a whole cluster:
 #   docker run --env RAFTCACHE_PASSWORD --publish 127.0.0.1:7479:7479 --publish 127.0.0.1:7480:7480
-#     --volume cache:/data --workdir /data IMAGE up --foreground --plaintext
+#     --volume cache:/data --workdir /data --stop-timeout 600 IMAGE up --foreground --plaintext
 FROM python:3.12-slim
 
 COPY pyproject.toml README.md LICENSE CHANGELOG.md bin/constraints.txt /source/

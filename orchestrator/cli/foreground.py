@@ -24,6 +24,7 @@ from ..hosting.folder.paths import Paths
 from ..hosting.folder.state import ClusterState, load, locked
 from ..hosting.lifecycle.start import StartResult
 from ..hosting.lifecycle.stop import stop_cluster
+from ..hosting.supervision.schedulers import SchedulerBlocked
 from . import first_process
 from .commands.down import report_stop
 from .console import Console, printable
@@ -150,10 +151,17 @@ class Foreground:
         for number in _SIGNALS:
             signal.signal(number, signal.SIG_IGN)
         self._follow_folder()
-        with suppress(NoCluster):
-            stopped = stop_cluster(self._paths, at_once=True, notify=self._console.note)
-            return report_stop(self._console, stopped)
-        return EXIT_OK
+        while True:
+            try:
+                stopped = stop_cluster(self._paths, at_once=True, notify=self._console.note)
+            except NoCluster:
+                return EXIT_OK
+            except SchedulerBlocked as error:
+                if not self._is_container:
+                    raise
+                self._print_error(error)  # Docker sends no second signal, so try again.
+            else:
+                return report_stop(self._console, stopped)
 
     @contextmanager
     def _printing_logs(self) -> Iterator[None]:

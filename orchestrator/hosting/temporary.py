@@ -225,7 +225,7 @@ class TemporaryCluster(CleanupStack):
         # NoCluster: it was never started.
         with suppress(NoCluster), reaping_supervisor(self.cluster.paths):
             if leftovers := stop_cluster(
-                self.cluster.paths, wipe=wipe, at_once=True
+                self.cluster.paths, wipe=wipe, at_once=True, force=True
             ).leftovers.found:
                 raise CheckFailed("still there: " + "; ".join(leftovers))
 

@@ -1,7 +1,9 @@
 """Applies the changes of a gateway's settings file, and reports the result to the command line."""
 
+import asyncio
 import logging
 import os
+import signal
 from contextlib import suppress
 from pathlib import Path
 
@@ -40,6 +42,19 @@ class SettingsFile:
                 file.truncate()
         self._written = self._report
 
+    def answer_announcements(self, gateway: Gateway) -> None:
+        """At each SIGUSR1, prepare for a stop, and report what it would have to wait for."""
+
+        def answer() -> None:
+            count = (self._report.announced_stops or 0) + 1
+            wait = gateway.hold_schedulers()
+            self._report = msgspec.structs.replace(self._report, announced_stops=count, wait=wait)
+            with suppress(OSError):
+                self.write_report()
+
+        asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, answer)
+        self._report = msgspec.structs.replace(self._report, announced_stops=0)
+
     async def reload(self, gateway: Gateway) -> None:
         """Apply the file. If the gateway cannot use it, the previous settings stay in force."""
         with suppress(OSError):  # The file is missing or the disk is full: the next call retries.
@@ -49,16 +64,15 @@ class SettingsFile:
             self.write_report()
 
     async def _apply(self, gateway: Gateway, modified_ns: int) -> Report:
-        report = self._report
         try:
             settings = read_settings(str(self._path))
             if settings.nodes != gateway.context.nodes:
                 gateway.use_nodes(settings.nodes)
                 _log.info("the nodes are now %s", ", ".join(node.id for node in settings.nodes))
-            if settings.differs_from(report.settings):
+            if settings.differs_from(self._report.settings):
                 await gateway.reconfigure(within_file_limit(settings))
                 _log.info("the gateway has applied new settings")
         except (SettingsError, ListenError) as error:
             _log.warning("the gateway keeps its previous settings: %s", error)
-            return msgspec.structs.replace(report, refused_ns=modified_ns, refusal=str(error))
-        return msgspec.structs.replace(report, settings=settings, refused_ns=0, refusal="")
+            return msgspec.structs.replace(self._report, refused_ns=modified_ns, refusal=str(error))
+        return msgspec.structs.replace(self._report, settings=settings, refused_ns=0, refusal="")

@@ -42,6 +42,7 @@ class Docker(ExitStack):
 
     def _run(self, words):
         valued = "--name --env --publish --volume --volumes-from --workdir --user --entrypoint"
+        valued += " --stop-timeout"
         options = _parse(words, "--detach --rm -i --read-only", valued)
         container = Container(
             self._folder,

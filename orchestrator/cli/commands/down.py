@@ -26,6 +26,9 @@ def run_down(call: CommandCall) -> int:
 
     Exit code 1 if anything is left. The data is kept.
 
+    While Huey or Sidekiq enqueues due jobs, the command waits. If they wait for space or a
+    majority, it stops nothing, and exits with 75. `kill gateway` and --wipe force the stop.
+
     Examples:
         bin/cluster down
         bin/cluster down --wipe      # delete the data and logs, too

@@ -65,7 +65,8 @@ def run_kill(call: CommandCall) -> None:
 def run_stop(call: CommandCall) -> None:
     """Stop nodes or the gateway with SIGTERM.
 
-    A leader transfers its leadership first. They stay down until `start`.
+    A leader transfers its leadership first. They stay down until `start`. A stop of the gateway
+    waits for job schedulers, as in `down`.
 
     Examples:
         bin/cluster stop leader
@@ -309,7 +310,8 @@ def run_restart(call: CommandCall) -> None:
     change. The gateway is restarted only if it is named, or for a new build, a new
     `gateway.redis`, or to turn TLS or `gateway.plaintext` on or off. The command waits and warns
     like `start`. A rolling restart ends with exit code 75 after a node that is cut off, because the
-    majority may need the other nodes.
+    majority may need the other nodes. A restart of the gateway waits for job schedulers, as in
+    `down`.
 
     Examples:
         bin/cluster restart n2

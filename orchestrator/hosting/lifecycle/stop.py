@@ -38,12 +38,15 @@ from ..last_copy import OnlyCopy
 from ..processes.ports import is_free, is_used_by_others, owner_of
 from ..processes.process import Extension, command_line, processes_of_run, terminate, wait_gone
 from ..processes.runs import Run, belongs_to, find_runs, run_in
-from ..supervision.supervisor import GATEWAY_STOP_SECONDS, Supervisor
+from ..supervision.schedulers import await_schedulers
+from ..supervision.supervisor import Supervisor
 from .final_snapshots import take_final_snapshots
 from .link_rules import heal_disks
 
 GRACE_SECONDS = 5.0
 """Time for a node to transfer the leadership, sync its log and end, before it gets SIGKILL."""
+GATEWAY_STOP_SECONDS = 5.0
+"""Time for the gateway to drain and end, once no scheduler delays it."""
 DYING_SECONDS = 10.0
 """Time for killed processes to release their ports, on a busy host."""
 _WIPED_GATEWAY_SECONDS = 0.5
@@ -85,17 +88,19 @@ def stop_cluster(
     *,
     wipe: bool = False,
     at_once: bool = False,
+    force: bool = False,
     notify: Callable[[str], None] = lambda _: None,
 ) -> StopResult:
     """Stop the cluster, check that nothing is left, and with ``wipe`` delete its data.
 
     This also works after supervisord or an earlier `down` was killed. With ``at_once``, the nodes
-    take no snapshot to shorten their next start.
+    take no snapshot to shorten their next start. ``force`` and ``wipe`` wait for no job scheduler.
 
     Raises:
         NoCluster: there is no cluster in this folder. A wipe accepts that, unless data is left, or
             the folder was named and does not exist.
         OnlyCopy: the data is only in memory, although it should be on disk.
+        SchedulerBlocked: due jobs would be lost, so nothing was stopped.
     """
     run = run_in(paths.run)
     if run is not None and run.deleted and not paths.cluster_json.exists():
@@ -110,7 +115,7 @@ def stop_cluster(
     with locked(paths, "down"):
         if (state := load_cluster(paths)) is None:
             return _confirm_absence(paths)
-        return end_run(paths, state, wipe=wipe, at_once=at_once, notify=notify)
+        return end_run(paths, state, wipe=wipe, at_once=at_once, force=force, notify=notify)
 
 
 def _confirm_absence(paths: Paths) -> StopResult:
@@ -204,6 +209,7 @@ def end_run(
     *,
     wipe: bool,
     at_once: bool = False,
+    force: bool = False,
     is_memory_needed: bool = True,
     notify: Callable[[str], None] = lambda _: None,
 ) -> StopResult:
@@ -217,6 +223,8 @@ def end_run(
     if wipe:
         require_disposable(paths, run_id=state.run_id)
     deleted = describe_wipe(paths, state) if wipe else ""
+    await_due_jobs = (lambda _: None) if wipe or force else await_schedulers
+    await_due_jobs(paths)
     heal_disks(paths)
     extend: Extension = list
     if run is not None and is_memory_needed and not wipe:
@@ -229,6 +237,7 @@ def end_run(
     supervisor = Supervisor(paths)
     if wipe:
         _end_gateway(state.run_id, _WIPED_GATEWAY_SECONDS)
+    await_due_jobs(paths)  # More jobs may have fallen due during the snapshots.
     try:
         nodes, stubborn = _end_processes(state.run_id, run, extend, supervisor.shutdown)
     except OnlyCopy:

@@ -2,8 +2,9 @@
 
 from typing import Any
 
+from raftcache.gateway.settings import PLANNED_STOP_SECONDS
+
 from ..config.spec import Spec
-from ..supervision.gateway import STOP_SECONDS_MAX
 from . import commands
 from .commands import (
     DEFAULT_CONTAINERS,
@@ -109,7 +110,7 @@ def _gateway(spec: Spec, nodes: list[str], image: str) -> dict[str, Any]:
     return {
         "command": ["gateway", f"--redis-advertise={address}", *arguments],
         **service,
-        "stop_grace_period": f"{round(STOP_SECONDS_MAX)}s",
+        "stop_grace_period": f"{PLANNED_STOP_SECONDS}s",
         "ports": [f"127.0.0.1:{port}:{port}" for port in ports],
         "volumes": [f"keys:{_KEYS}"],
     }

@@ -3,8 +3,9 @@
 from copy import deepcopy
 from typing import Any
 
+from raftcache.gateway.settings import PLANNED_STOP_SECONDS
+
 from ..config.spec import Spec
-from ..supervision.gateway import STOP_SECONDS_MAX
 from . import commands, gateway_probe, gateway_wait
 from .commands import (
     DEFAULT_CONTAINERS,
@@ -232,7 +233,7 @@ def _gateways(cluster: str, spec: Spec, image: str) -> list[Document]:
         container, name
     )
     # A gateway that is killed while it stops may deliver the elements of its pops twice.
-    pod["terminationGracePeriodSeconds"] = _PRE_STOP_SECONDS + round(STOP_SECONDS_MAX)
+    pod["terminationGracePeriodSeconds"] = _PRE_STOP_SECONDS + PLANNED_STOP_SECONDS
     deployment = {
         "replicas": 2,
         "strategy": {"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}},

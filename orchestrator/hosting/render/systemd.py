@@ -1,8 +1,9 @@
 """Generates a systemd unit for all hosts, and an environment file for each."""
 
+from raftcache.gateway.settings import PLANNED_STOP_SECONDS
+
 from ...errors import EXIT_USAGE, BadConfiguration
 from ..config.spec import Spec
-from ..supervision.gateway import STOP_SECONDS_MAX
 from ..supervision.supervisor import NEVER_RESTARTED
 from . import commands
 from .commands import CERTIFICATE, CERTIFICATE_KEY, TOKENS, client_port, probes_port
@@ -145,7 +146,7 @@ StartLimitIntervalSec=0
 Type=exec
 # The gateway drains after SIGTERM, and needs its Lua processes until it ends.
 KillMode=mixed
-TimeoutStopSec={round(STOP_SECONDS_MAX)}s
+TimeoutStopSec={PLANNED_STOP_SECONDS}s
 Restart=always
 RestartSec=1s
 RestartPreventExitStatus={_FINAL_CODES}

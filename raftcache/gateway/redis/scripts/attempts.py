@@ -27,6 +27,7 @@ from raftcache.gateway.redis.resp.replies import ReplyError, unavailable
 from . import pipelined_locks
 from .large_runs import LargeRun
 from .messages import SMALL_CALLS, Escalated, Script
+from .sandbox.replies import as_in_lua
 from .scheduler import Scheduler
 from .steps import Responder
 from .transactions import TOO_LATE, Blocked, ScriptOutcome, ScriptTransaction, has_outcome
@@ -70,6 +71,7 @@ class Attempts:
             first = transactions[0]
             if context.callers:
                 self._note_reply(first, outcomes[0])
+                self._note_due_jobs(transactions, outcomes)
             was_slow = first.has_timed_out and not quorum.has_failed_since(began)
             if was_slow and context.callers:  # An outage may have begun just before the timeout.
                 await asyncio.wait([quorum.check()])
@@ -86,6 +88,14 @@ class Attempts:
         task = transaction.steps[0].task
         if isinstance(outcome, list) and isinstance(task, Script) and task.keys:
             self._backend.job_writes.note_script_reply(transaction.caller, task.keys[0], outcome[0])
+
+    def _note_due_jobs(
+        self, transactions: list[ScriptTransaction], outcomes: list[ScriptOutcome]
+    ) -> None:
+        for transaction, outcome in zip(transactions, outcomes, strict=False):
+            if self._backend.due_jobs.removals and transaction.job_scheduler:
+                reply = as_in_lua(outcome[0], 2) if isinstance(outcome, list) else None
+                self._backend.due_jobs.end_removal(transaction.caller, reply)
 
     async def _until_decided(
         self, make: NewTransactions

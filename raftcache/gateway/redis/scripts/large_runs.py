@@ -39,7 +39,7 @@ from .messages import (
     restore_actions,
 )
 from .steps import Responder, Step, sources_of, writable_keys
-from .transactions import ScriptTransaction
+from .transactions import ScriptTransaction, admit_pop
 from .workers import StoppedError
 
 NewResponder: TypeAlias = Callable[[LargeTransaction], Responder]
@@ -124,10 +124,8 @@ class LargeRun:
             return ending
         if len(self._replies) != len(self._script.steps):
             raise InternalError("a Lua process has not sent all replies", applied="no")
-        if ending.calls.has_popped:
-            if self._backend.drain.withholds(self._script.caller):
-                raise withheld()
-            self._backend.drain.note_job()
+        if ending.calls.has_popped and not admit_pop(self._backend, [self._script]):
+            raise withheld()
         responder.keep_cursors(ending)
         responder.count_calls(ending)
         return self._replies

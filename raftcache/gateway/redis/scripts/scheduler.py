@@ -61,7 +61,14 @@ from .messages import (
 )
 from .prediction import Predictor
 from .steps import Responder, Step
-from .transactions import Blocked, ScriptBatch, ScriptOutcome, ScriptTransaction, has_outcome
+from .transactions import (
+    Blocked,
+    ScriptBatch,
+    ScriptOutcome,
+    ScriptTransaction,
+    admit_pop,
+    has_outcome,
+)
 
 BATCH_SECONDS: Final = 0.05
 """The longest time that a batch collects transactions while the previous batch runs."""
@@ -267,11 +274,7 @@ class Scheduler:
 
     def _withhold_jobs(self, group: list[ScriptTransaction], finished: Finished) -> bool:
         """Return whether the drain forbids a commit. The first script then runs again, alone."""
-        drain = self._backend.drain
-        if not finished.calls.has_popped:
-            return False
-        if not any(drain.withholds(member.caller) for member in group):
-            drain.note_job()
+        if not finished.calls.has_popped or admit_pop(self._backend, group):
             return False
         if len(group) == 1:
             group[0].set_outcome(withheld())

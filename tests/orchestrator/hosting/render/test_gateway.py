@@ -12,7 +12,6 @@ import yaml
 from orchestrator.cli.commands.render import TARGETS
 from orchestrator.hosting.config.cluster_file import parse_spec
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
-from orchestrator.hosting.supervision.gateway import STOP_SECONDS_MAX
 from raftcache import sizing
 from raftcache.common.formats import redis_state
 from raftcache.gateway.redis.limits import CONNECTIONS_BYTES_MAX, RUNNING_BYTES_MAX
@@ -109,12 +108,12 @@ def test_a_rollout_or_a_drain_leaves_a_gateway_that_listens():
     assert (spread["whenUnsatisfiable"], spread["labelSelector"]) == ("DoNotSchedule", selector)
 
 
-def test_a_gateway_has_as_long_to_stop_as_on_one_host():
+def test_a_gateway_has_ten_minutes_to_stop():
     [container] = POD["spec"]["containers"]
     _, pause = container["lifecycle"]["preStop"]["exec"]["command"]
 
-    assert POD["spec"]["terminationGracePeriodSeconds"] >= int(pause) + STOP_SECONDS_MAX
-    assert int(SERVICES["gateway"]["stop_grace_period"].removesuffix("s")) >= STOP_SECONDS_MAX
+    assert POD["spec"]["terminationGracePeriodSeconds"] >= int(pause) + 600
+    assert int(SERVICES["gateway"]["stop_grace_period"].removesuffix("s")) >= 600
 
 
 def test_a_draining_gateway_keeps_its_nodes_and_its_lua_processes():
