@@ -10,6 +10,8 @@ from typing import Final, NamedTuple
 
 _HEAD_BYTES: Final = 1_024
 """How much of a compressed job is unpacked. Huey's ID comes first."""
+_TIME_BYTES: Final = 8
+"""In a queue with priorities, Huey puts the time before each job. Its first byte is zero."""
 
 
 class JobScheduler(NamedTuple):
@@ -29,8 +31,9 @@ class JobScheduler(NamedTuple):
 
         All jobs that can't be read, because they are encrypted for example, have the ID 0.
         """
+        start = _TIME_BYTES if job.startswith(b"\0") else 0
         with suppress(zlib.error):  # Huey can compress with gzip or zlib.
-            job = zlib.decompressobj(32 + zlib.MAX_WBITS).decompress(job, _HEAD_BYTES)
+            job = zlib.decompressobj(32 + zlib.MAX_WBITS).decompress(job[start:], _HEAD_BYTES)
         if match := self.id.search(job):
             return hash(match[0])
         return None if self.is_generic else 0

@@ -98,16 +98,22 @@ def test_a_stop_waits_until_the_last_push_on_any_connection(cluster, database, p
     ],
 )
 @pytest.mark.parametrize("size", [0, 40_000])
-def test_only_the_push_of_a_removed_job_counts(cluster, wire, serializer, size):
+@pytest.mark.parametrize("has_priorities", [False, True])
+def test_only_the_push_of_a_removed_job_counts(cluster, wire, serializer, size, has_priorities):
+    def push(key, job):
+        if has_priorities:  # Huey puts the time in microseconds before the job.
+            return wire.ask("ZADD", key, 0, (1_800_000_000 * 10**6).to_bytes(8) + job)
+        return wire.ask("LPUSH", key, job)
+
     argument = random.Random(0).randbytes(size)
     [scheduled, _], [pushed, other] = huey_tasks(2, argument, serializer=serializer)
     remove(wire, [scheduled])
 
-    wire.ask("LPUSH", QUEUE, other)
-    wire.ask("LPUSH", "elsewhere", pushed)
+    push(QUEUE, other)
+    push("elsewhere", pushed)
     assert hold(cluster) == SchedulerWait(1, "")
 
-    assert wire.ask("LPUSH", QUEUE, pushed) == b":2\r\n"
+    assert push(QUEUE, pushed).startswith(b":")
     assert hold(cluster) is None
 
 

@@ -39,6 +39,10 @@ OF_LIBRARIES = [
     "EVALSHA 0 1 huey.schedule.shop 1",
     "EVALSHA 0 2 bull:mails:1:lock bull:mails:stalled",
     "EVAL text 2 {shop}:mails:wait {shop}:mails:paused",
+    "EVAL text 2 shop:mails:1:lock shop:mails:stalled",
+    "EVAL text 1 shop:mails:stalled shop:mails:",
+    "EVAL text 3 shop:mails:1 shop:mails:events shop:mails:meta",
+    "EVAL text 2 shop:mails:1 shop:mails:1:logs",
     "BZPOPMIN shop:mails:marker 5",
     "HMSET shop:mails:meta opts.maxLenEvents 10000",
     "SADD queues default",
@@ -47,6 +51,7 @@ OF_LIBRARIES = [
     "BRPOP queue:high queue:default 2",
     "EVALSHA 0 1 schedule 1799189852.25",
     "INCRBY stat:processed 1",
+    "INCRBY shop:stat:processed 1",
     "SADD processes host:12:0123456789ab",
 ]
 OF_OTHER_PROGRAMS = [
@@ -66,6 +71,12 @@ OF_OTHER_PROGRAMS = [
     "ZADD schedule 1 news",
     "EVALSHA 0 1 report:lock token",
     "EVALSHA 0 2 user:1:lock user:1:signal",
+    "EVALSHA 0 2 report:lock report:wait",
+    "EVALSHA 0 2 report:lock report:meta",
+    "EVALSHA 0 1 user:1:logs",
+    "GET user:1:stat:processed",
+    "INCRBY login:stat:failed 1",
+    "INCRBY mailstat:processed 1",
     "EVALSHA 0 0",
     "EVALSHA 0 1 LIMITS:LIMITER/ip 60 1",
 ]
