@@ -18,7 +18,9 @@ ALL_MARKERS: Final = sorted(
 CACHE_TYPES: Final = ("string", "hash")
 """The types that cached values have, and queues do not."""
 
-SAFE_IN_OUTAGES: Final = frozenset(each.name for each in LIBRARIES if each.own_keys or each.commands)
+SAFE_IN_OUTAGES: Final = frozenset(
+    each.name for each in LIBRARIES if each.own_keys or each.commands
+)
 """The libraries whose connections the gateway recognizes in any database."""
 
 _CACHE_KEYS_MIN: Final = 10

@@ -109,7 +109,7 @@ class DueJobs:
     ) -> _Deliver:
         """Return a replacement for ``deliver`` that counts the due jobs which the writes push."""
         for removal in self.removals.values():
-            if pushed := _due_ids_in(writes, removal):
+            if pushed := _due_ids_in(writes, context.callers[0], removal):
                 break
         else:
             return deliver
@@ -137,12 +137,16 @@ class DueJobs:
         }
 
 
-def _due_ids_in(writes: list[Operation], removal: _Removal) -> list[int]:
-    """Return the IDs of the removed jobs that these writes add to a queue."""
+def _due_ids_in(writes: list[Operation], caller: Caller, removal: _Removal) -> list[int]:
+    """Return the IDs of the removed jobs that these writes add to a queue.
+
+    Jobs without a readable ID count only on the connections of workers, whose pool the scheduler
+    shares. Otherwise, producers would end the wait before the scheduler has finished.
+    """
     scheduler, jobs = removal.scheduler, list[bytes]()
     for write in flattened(writes):
         action = write.get("action")
         if isinstance(action, _ADDITIONS) and scheduler.queue_marker in write["key"]:
             jobs += action.elements if isinstance(action, actions.Push) else action.members
-    ids = map(scheduler.id_of, jobs)
+    ids = [job_id for job_id in map(scheduler.id_of, jobs) if job_id or caller.worker.is_recognized]
     return [job_id for job_id in ids if job_id is not None and job_id in removal.ids]

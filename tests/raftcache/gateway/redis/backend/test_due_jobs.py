@@ -120,6 +120,7 @@ def test_only_the_push_of_a_removed_job_counts(cluster, wire, serializer, size, 
 def test_jobs_without_a_readable_id_are_counted(cluster, wire):
     remove(wire, ["encrypted", "also encrypted"])
 
+    cluster.connect(JOBS).ask("LPUSH", QUEUE, "encrypted by a producer")
     wire.ask("LPUSH", QUEUE, "encrypted again")
 
     assert hold(cluster) == SchedulerWait(1, "")
