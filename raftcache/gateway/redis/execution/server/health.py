@@ -2,7 +2,7 @@
 
 from raftcache.gateway.redis.commands.plans import Arguments, integer
 from raftcache.gateway.redis.commands.waits import Wait
-from raftcache.gateway.redis.execution.state import ClientState, GatewayState
+from raftcache.gateway.redis.execution.state import ClientState
 from raftcache.gateway.redis.resp.replies import Reply, ReplyError
 
 
@@ -16,13 +16,9 @@ def needs_quorum(client: ClientState, arguments: Arguments) -> Wait | None:
     if quorum.has_just_answered:
         return None
     is_first_ping = not client.has_used_data and arguments[0].upper() == b"PING"
-    if is_first_ping and _serves_workers(client.gateway):
+    if is_first_ping and client.gateway.backend.job_writes.workers:
         client.link.wait_through_outages()
     return lambda: quorum.require(client.context)
-
-
-def _serves_workers(gateway: GatewayState) -> bool:
-    return any(client.link.caller.worker.is_recognized for client in gateway.clients.values())
 
 
 def role(_client: ClientState, _arguments: Arguments) -> Reply:
