@@ -46,6 +46,7 @@ for number, handler in (
 os.environ.pop("RAFTCACHE_FILE", None)
 os.environ.pop("RAFTCACHE_PARENT_CLUSTER", None)
 os.environ.pop("RAFTCACHE_ENDPOINTS", None)
+os.environ.pop("RAFTCACHE_USERS", None)
 # On a small host, commands would lower the sizes and print warnings.
 os.environ.update(LARGE_HOST)
 # Importing readline exports a width, to which commands would wrap their output.

@@ -41,6 +41,7 @@ from .config import FILE_NAME, FILE_VARIABLE, STATE_NAME
 from .config.cluster_file import parse_spec, read_spec
 from .config.spec import GATEWAY_OFFSET, NODES_MAX, PORT_BAND, REDIS_OFFSET
 from .config.temporary_settings import checked_settings
+from .config.users import users_in_variable
 from .folder.logs import in_order_of_time, last_lines_with_crashes, logging_programs
 from .folder.paths import Paths
 from .folder.state import first_nodes, load, locked, port_offsets, save
@@ -99,8 +100,8 @@ class TemporaryCluster(CleanupStack):
         """The folder with cluster.yaml, logs and data."""
         self._size = nodes
         self._gateway_variables: dict[str, str] = {}
-        self._settings = _settings(nodes, clients, shape)
         try:
+            self._settings = _settings(nodes, clients, shape)
             self._claim = _write_file(self.folder, nodes, self._settings)
             """Reserves the ports until the end, because all nodes may be down for a while."""
         except BaseException:
@@ -340,6 +341,8 @@ def _settings(nodes: int, clients: int, shape: str) -> str:
     given = {line.partition(":")[0] for line in shape.splitlines()}
     limits = f"{{clients: {clients}}}"
     own = {"cluster": "throwaway", "nodes": nodes, "limits": limits, "chaos": "{enabled: true}"}
+    if not parse_spec(shape.encode()).spec.authentication and (users := users_in_variable()):
+        own["users"] = json.dumps(users, ensure_ascii=False)
     return "".join(f"{name}: {own[name]}\n" for name in own if name not in given) + shape
 
 

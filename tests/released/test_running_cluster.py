@@ -83,8 +83,10 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
     assert outdated.keys() >= {"n1", "n2", "n3"}
     assert set(outdated.values()) == {"bin/cluster restart --rolling"}
 
+    (shell.folder / "cluster.yaml").write_text(f"{YAML}users: [1234]\n")  # The release refuses it.
     assert sorted(shell.document("restart", "--rolling")["nodes"]) == ["n1", "n2", "n3"]
     status = shell.status("ok")
+    assert status["gateway"]["settings"]["users"] == "1234"
     assert (status["differences"], status["gateway"]["build"]) == ([], status["build"])
     after = pids_without_gateway(shell)
     assert all(after[name] != before[name] for name in ("n1", "n2", "n3"))

@@ -17,6 +17,7 @@ from ...hosting.config.characters import encoding_of
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.memory_fit import first_file, suggest_larger_sizes, warn_of_memory
 from ...hosting.config.schema import schema
+from ...hosting.config.users import require_accounts
 from ...hosting.config.validation import parse_file, read_file
 from ...hosting.config.yaml_tree import Mapping
 from ...hosting.folder.paths import describe_non_file, locate_by_file
@@ -106,6 +107,7 @@ def run_check(call: CommandCall) -> int:
         call.console.note(f"warning: {warning}")
     spec = reading.spec
     if not spec.hosts:  # Otherwise the nodes are meant for other hosts.
+        require_accounts(spec.users)
         warn_of_memory(spec, call.console.note)
         suggest_larger_sizes(spec, path, call.console.note)
     ports = "free ports" if spec.base_port is None else f"clients from port {spec.base_port + 1}"

@@ -28,7 +28,7 @@ def run_node(call: CommandCall) -> int:
 
     Start the same command on every host. The first nodes create a cluster, and later nodes join it.
     Each setting can also be in the `--config` file or in an environment variable, such as
-    `RAFTCACHE_NODE_DATA` for `--data`.
+    `RAFTCACHE_NODE_DATA` for `--data`. For `--users`, it also reads `RAFTCACHE_USERS`.
 
     Examples:
         bin/cluster node --data n1     # a cluster of one node

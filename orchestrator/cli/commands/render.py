@@ -122,6 +122,8 @@ def _read(call: CommandCall) -> Spec:
         call.console.note(f"warning: {warning}")
     if reading.spec.plaintext:
         call.console.note("warning: gateway.plaintext is only for `up`; rendered gateways use TLS")
+    if reading.spec.users:
+        call.console.note("warning: users is only for `up`; rendered nodes require credentials")
     return reading.spec
 
 

@@ -108,6 +108,8 @@ def checked_spec(walk: SpecReader) -> Spec:
             "outgoing connections of other programs"
         )
         walk.warnings.append(Problem(walk.marks["base_port"], message))
+    if spec.users and spec.authentication:
+        problem("users", "users: with `authentication` every user needs a credential; remove one")
     _check_gateway(spec, walk)
     return spec
 

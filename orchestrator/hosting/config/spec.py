@@ -103,8 +103,8 @@ class Spec(SharedSettings, frozen=True, kw_only=True):
         bool,
         Setting(
             "authentication",
-            "Locks out the other users of this host: `up` creates credentials and tokens in "
-            "`.cluster/`, and every port requires them. A change needs `down` and `up`.",
+            "`up` creates credentials and tokens in `.cluster/`, and every port requires them, "
+            "whichever user connects. A change needs `down` and `up`.",
         ),
     ] = False
     gateway_host: Annotated[str, _GATEWAY_HTTP] = ""

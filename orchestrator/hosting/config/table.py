@@ -57,6 +57,7 @@ def _rows() -> dict[str, Row]:
         earlier = rows[setting.name].fields if setting.name in rows else ()
         rows[setting.name] = Row(setting, rule, (*earlier, field))
     order = ["", *SECTIONS]
+    rows["users"] = rows.pop("users")  # Last at the top level, beside `authentication`.
     names = sorted(rows, key=lambda name: order.index(rows[name].setting.section.partition(".")[0]))
     return {name: rows[name] for name in names}
 

@@ -20,6 +20,7 @@ from ...errors import BadConfiguration, UsageError
 from ..config.spec import Spec
 from ..config.syntax import parse_names
 from ..config.table import SETTINGS
+from ..config.users import require_accounts, users_in_variable
 from ..config.yaml_tree import Mark, Scalar
 from ..folder.paths import Paths
 from .variables import setting_variables
@@ -36,6 +37,7 @@ FLAGS: Final = {
     "tls-certificate": ("FILE", "certificate for TLS in PEM format; required outside loopback"),
     "tls-key": ("FILE", "key of the certificate"),
     "tokens": ("FILE", "tokens that requests need; created if missing, required outside loopback"),
+    "users": ("A,B,C", "further local users who may connect, or `all`; also in RAFTCACHE_USERS"),
     "names": ("A,B,C", "host names by which clients reach the gateway, besides its address"),
     "limits-value": ("SIZE", "largest value, as set on the nodes (default: 1MiB)"),
     "limits-clients": ("COUNT", "connections for Redis' protocol (default: 10000)"),
@@ -90,6 +92,7 @@ def read_gateway_settings(
         large_transactions = _setting("gateway.large_transactions", "large-transactions", values)
         unconfirmed_pops = _setting("gateway.unconfirmed_pops", "unconfirmed-pops", values)
         never_evict = _setting("cache.never_evict", "cache-never-evict", values)
+        users = _users(values, environment, warn)
         seeds = parse_endpoints(values["endpoints"])
         names = parse_names(values["names"]) if values["names"] else ()
     except (RaftCacheError, ValueError) as error:
@@ -120,6 +123,7 @@ def read_gateway_settings(
         key=key,
         tls=files if files.certificate else None,
         tokens_file=values["tokens"],
+        users=users,
         names=list(names),
         node_routes=NodeRoutes(
             access="token" if values["tokens"] else "off",
@@ -151,6 +155,19 @@ def _setting(name: str, flag: str, values: Mapping[str, str]) -> Any:
         return row.rule(Scalar(Mark(), values[flag] or row.text(Spec()), quoted=False))
     except ValueError as error:
         raise ValueError(f"--{flag}: {error}") from None
+
+
+def _users(
+    values: Mapping[str, str], environment: Mapping[str, str], warn: Callable[[str], None]
+) -> tuple[str, ...]:
+    """Return the users of the flag, or else those of the variable that all processes read."""
+    users: tuple[str, ...] = _setting("users", "users", values)
+    require_accounts(users, "--users")
+    if not values["users"]:
+        users = users_in_variable(environment)
+    if users and values["tokens"]:
+        warn("warning: `users` is not used, because with --tokens every user needs a token")
+    return users
 
 
 def _require_protection(host: str, values: Mapping[str, str]) -> None:

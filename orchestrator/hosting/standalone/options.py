@@ -19,7 +19,8 @@ from ...admin.addresses import PORT, Address, is_ip_address, parse_address, pars
 from ...errors import BadConfiguration, UsageError
 from ..config.cluster_file import checked_spec
 from ..config.spec import NODES_MAX, Spec
-from ..config.table import NODE_SECTIONS, NODE_SETTINGS, TREE
+from ..config.table import NODE_SECTIONS, NODE_SETTINGS, SETTINGS, TREE
+from ..config.users import require_accounts, users_in_variable
 from ..config.validation import (
     Check,
     Entry,
@@ -146,14 +147,14 @@ OWN_SETTINGS = {
 
 _FILE_SETTINGS: dict[str, Entry] = {
     **{name: flag.entry for name, flag in OWN_SETTINGS.items()},
-    **{section: TREE[section] for section in NODE_SECTIONS},
+    **{name: TREE[name] for name in ("users", *NODE_SECTIONS)},
 }
 
 
 def flags() -> dict[str, Flag]:
     """Return each flag by its name without dashes."""
     found = {name.replace("_", "-"): flag for name, flag in OWN_SETTINGS.items()}
-    for row in NODE_SETTINGS:
+    for row in (SETTINGS["users"], *NODE_SETTINGS):
         placeholder = row.setting.name.rpartition(".")[2].upper()
         found[row.flag] = Flag((row.rule, row.fields), placeholder, row.setting.description)
     return found
@@ -181,6 +182,8 @@ def read_options(
     own = setting_variables(
         environment, VARIABLES, list(map(variable_of, (*known, "config"))), warn
     )
+    if given.get("users") is None and variable_of("users") not in own:
+        values |= {"users": users} if (users := users_in_variable(environment)) else {}
     for sources in (
         {variable_of(flag): (flag, own.get(variable_of(flag))) for flag in known},
         {f"--{flag}": (flag, given.get(flag)) for flag in known},
@@ -193,7 +196,11 @@ def read_options(
         values |= reader.values
     if problems:
         raise BadConfiguration("\n".join(problems))
-    return _combined(values)
+    options = _combined(values)
+    require_accounts(options.spec.users)
+    if options.spec.users and options.keys:
+        warn("warning: `users` is not used, because with --keys every user needs a credential")
+    return options
 
 
 def _read_file(path: Path) -> dict[str, Any]:

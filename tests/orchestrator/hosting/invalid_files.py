@@ -1,7 +1,7 @@
 """Invalid texts of cluster.yaml, each with its error message."""
 
 TOP = (
-    "cluster, nodes, hosts, host, base_port, restart, authentication, "
+    "cluster, nodes, hosts, host, base_port, restart, authentication, users, "
     "raft, storage, limits, cache, chaos, gateway"
 )
 

@@ -55,7 +55,7 @@ def other_value(value):
 
 
 @pytest.mark.parametrize("name", SETTINGS)
-def test_only_a_new_redis_address_or_plaintext_restarts_a_gateway_with_tls(
+def test_only_a_new_redis_address_or_new_access_restarts_a_gateway_with_tls(
     paths: Paths, name: str
 ) -> None:
     spec = msgspec.structs.replace(
@@ -68,7 +68,7 @@ def test_only_a_new_redis_address_or_plaintext_restarts_a_gateway_with_tls(
     wanted = gateway.write_settings(paths, state_of(changed), changed)
 
     assert gateway._needs_restart(report, wanted) == (
-        name in {"gateway.redis", "gateway.plaintext"}
+        name in {"gateway.redis", "gateway.plaintext", "users"}
     )
     assert gateway._needs_restart(report, msgspec.structs.replace(wanted, tls=None))
 

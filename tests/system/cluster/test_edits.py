@@ -92,13 +92,43 @@ def test_up_adds_nodes_and_applies_every_node_setting_beside_a_client(shell):
         result = shell.document("up")
         assert (result["started"], result["restarted"]) == (["n2", "n3"], ["n1"])
         applied = {one["setting"] for one in result["applied"]}
-        assert applied == {"nodes", *settings_as_text(shared_values(Spec()))}
+        assert applied == {"nodes", *settings_as_text(shared_values(Spec()))} - {"users"}
 
         edit(shell, nodes=3, authentication=True)
         assert sorted(shell.document("up")["restarted"]) == ["n1", "n2", "n3"]
 
     pids = shell.pids()
     assert (shell.document("up")["outdated"], shell.pids()) == ([], pids)
+
+
+def test_up_applies_users_to_all_processes_and_refuses_unknown_names(shell):
+    def stored():
+        files = [shell.folder / f".cluster/run/{name}.json" for name in ("n1", "n3", "gateway")]
+        return [json.loads(file.read_text()).get("users") for file in files]
+
+    settings = {"gateway": {"redis": "auto"}}
+    edit(shell, nodes=1, users=[1234], **settings)
+    shell.document("up")
+    shell.document("scale", "3")
+    assert stored() == [["1234"]] * 3
+    before = shell.pids()
+
+    edit(shell, users=["no-such-user"], **settings)
+    for command in (["up"], ["restart", "--rolling"]):
+        code, _, err = shell(*command)
+        assert (code, "no user 'no-such-user'" in err) == (78, True)
+    assert "no user 'no-such-user'" in shell.status("ok")["file_problem"]
+    assert (shell.pids(), stored()) == (before, [["1234"]] * 3)
+
+    edit(shell, **settings)
+    assert len(shell.status("ok")["differences"]) == 4
+    shell.document("up")
+    after = shell.pids()
+    assert all(after[name] != before[name] for name in ("n1", "n2", "n3", "gateway"))
+    assert (stored(), shell.status("ok")["differences"]) == ([None] * 3, [])
+
+    edit(shell, users=["no-such-user"], **settings)
+    assert shell.document("down")["stopped"] == 3
 
 
 def test_only_an_edit_adds_nodes_and_no_edit_removes_any(shell):

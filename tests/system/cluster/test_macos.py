@@ -13,6 +13,7 @@ import redis
 from orchestrator.hosting.config.spec import GATEWAY_OFFSET, REDIS_OFFSET
 from orchestrator.hosting.folder.state import port_offsets
 from orchestrator.hosting.processes.ports import reserve_ports
+from raftcache.common.system.local_users import OPEN_ACCESS
 from raftcache.common.system.process_state import identify, is_alive, send
 from tests.support.lua import needs_lua
 from tests.support.macos import make_macos_python
@@ -89,7 +90,8 @@ def base_port(mac):
 def test_gateways_and_commands_work(mac, base_port):
     with socket.create_server(("127.0.0.1", base_port + 1)):
         assert f"pid {os.getpid()}" in mac.run("raftcache", "up", code=78)
-    mac.run("raftcache", "up")
+    assert OPEN_ACCESS in mac.run("raftcache", "up")
+    assert OPEN_ACCESS in mac.run("raftcache", "status")
     mac.folder = mac.folder.rename(f"{mac.folder}renamed")
 
     mac.run("raftcache", "kill", "n1", "--no-wait")

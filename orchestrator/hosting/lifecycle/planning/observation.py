@@ -15,6 +15,7 @@ from ....errors import BadConfiguration
 from ...access import describe_users, observe_once, supervisor_unreachable
 from ...config.cluster_file import read_spec
 from ...config.spec import GATEWAY, SEGMENTS_PER_NODE, Spec
+from ...config.users import require_accounts
 from ...folder.authentication import require_usable_names
 from ...folder.data_folders import files_below, has_files, node_folders
 from ...folder.own_file import require_own_file
@@ -79,6 +80,7 @@ def observe_cluster(
         seen.missing_bytes = _missing_bytes(paths, spec, seen, state)
     seen.warnings = password_warnings(state) + ([NO_LUA] if state.redis and not has_lua() else [])
     with _noting_failure(seen):
+        require_accounts(spec.users)
         check_certificate(paths, spec)
         require_password(paths, spec, is_running=seen.is_running)
         if spec.authentication:

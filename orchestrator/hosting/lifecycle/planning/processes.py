@@ -17,6 +17,7 @@ from ....errors import BadConfiguration
 from ...config.cluster_file import read_spec
 from ...config.spec import GATEWAY, SEGMENTS_PER_NODE, Spec
 from ...config.table import settings_as_text
+from ...config.users import require_accounts
 from ...folder.node_settings import settings_of, stored_settings
 from ...folder.own_file import records_file, require_own_file
 from ...folder.paths import Paths
@@ -118,6 +119,7 @@ def compare(paths: Paths, state: ClusterState, view: ClusterView) -> Comparison:
         if paths.file is not None and find_spec("yaml"):  # `status` works without the extra.
             require_own_file(Paths(paths.state, paths.file), state)  # also with only --state
             spec = read_spec(paths.file).spec
+            require_accounts(spec.users)
     except BadConfiguration as error:
         problems.append(Refusal.of(error, [paths.file_name]))
     request = Request(spec=spec or _unedited_spec(state), file_name=paths.file_name)

@@ -35,6 +35,7 @@ EXAMPLES = {
     "limits-request": "8MiB",
     "limits-clients": "100",
     "limits-history": "16MiB",
+    "users": "root,1001",
 }
 
 
@@ -50,7 +51,7 @@ def written(tmp_path, text):
 
 def as_yaml(flag, text):
     section, _, key = flag.partition("-")
-    if (own := flag.replace("-", "_")) in OWN_SETTINGS:
+    if (own := flag.replace("-", "_")) in {*OWN_SETTINGS, "users"}:
         return f'{own}: "{text}"\n'
     return f'{section}:\n  {key.replace("-", "_")}: "{text}"\n'
 
