@@ -9,6 +9,7 @@ import pytest
 from raftcache import limits as protocol
 from raftcache.common.formats import redis_state
 from raftcache.common.system.tcp_keepalive import SILENCE_SECONDS
+from raftcache.gateway.access.gate import STRANGER_SECONDS, STRANGERS_MAX
 from raftcache.gateway.file_limit import OWN_FILE_DESCRIPTORS
 from raftcache.gateway.redis import limits
 from raftcache.gateway.redis.commands.databases import PREFIXES
@@ -98,6 +99,10 @@ ROWS = {
     "unread replies to pops, scripts and transactions that write, of all connections": [
         limits.REMOVED_BYTES_MAX,
         limits.CONNECTIONS_BYTES_MAX,
+    ],
+    "connections of a user who is not in `users`, unless the gateway has tokens": [
+        STRANGERS_MAX,
+        STRANGER_SECONDS,
     ],
     "time to send a token": [TOKEN_SECONDS, TOKEN_SECONDS],
     "time in which the client's host answers no TCP packet": [],

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from raftcache.client import AsyncClient
+from raftcache.common.system.local_users import EVERYBODY, LocalUsers
 from raftcache.gateway.redis.server import RedisServer
 from raftcache.gateway.settings import NodeAddress, Settings
 
@@ -118,7 +119,7 @@ class GatewayProcess:
         endpoints = [node.client for node in settings.nodes]
         client = AsyncClient(endpoints, timeout=settings.timeout_ms / 1_000)
         server = RedisServer(settings, _LISTENER, client, None)
-        await server.start(None, backlog=0)
+        await server.start(None, backlog=0, users=LocalUsers([EVERYBODY]))
         await self._stop_signal.wait()
         self.gateway.on_moment("stop.in_drain", self.gateway)
         await server.drain()

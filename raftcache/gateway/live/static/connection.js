@@ -2,6 +2,7 @@
 
    EventSource can't send a token, so the stream is read with `fetch`. */
 
+import { messageOf } from "./access.js";
 import { eventsOf } from "./requests.js";
 
 const RETRY_MS = 1000;
@@ -9,12 +10,13 @@ const SILENCE_MS = 10000; // a gateway that works sends something every second
 
 export class Connection {
   /* `access` sends requests. `onEvents` takes lists of events. `onState` takes "connecting",
-     "connected", "lost", "refused" or "closed". */
+     "connected", "lost", "refused" (a token is needed), "forbidden" (see `reason`) or "closed". */
   constructor(url, access, onEvents, onState) {
     this.url = url;
     this.access = access;
     this.onEvents = onEvents;
     this.onState = onState;
+    this.reason = "";
     this.last = 0;
     this.prefix = null;
     this.stream = null;
@@ -42,7 +44,8 @@ export class Connection {
       this.expectData(stream);
       const response = await this.access.request("GET", `${this.url}?${query}`, undefined, stream.signal);
       if (response.ok) await this.read(response.body, stream);
-      else if ([401, 403].includes(response.status)) state = "refused";
+      else if (response.status === 401) state = "refused";
+      else if (response.status === 403) [state, this.reason] = ["forbidden", await messageOf(response)];
     } catch {
       // The connection was lost, or closed here.
     }

@@ -9,6 +9,7 @@ const CONNECTION = {
   connected: ["good", "live"],
   lost: ["bad", "connection lost"],
   refused: ["warn", "token needed"],
+  forbidden: ["bad", "no access"],
   closed: ["warn", "a recorded run"],
   past: ["warn", "showing the past"],
 };
@@ -17,7 +18,7 @@ export function drawHeader(page, view) {
   const [tone, text] = CONNECTION[page.isPast && !page.isRecording ? "past" : page.connectionState];
   write(set(byId("connection"), { class: `badge ${tone}` }), text);
   write(byId("name"), page.recording.cluster);
-  const needsToken = page.connectionState === "refused" || page.access.isReadOnly;
+  const needsToken = page.connectionState === "refused" || (page.access.isReadOnly && page.connectionState !== "forbidden");
   set(byId("token-button"), { class: needsToken ? "primary" : null });
   drawVerdict(view, sentenceOf(page, view));
   byId("slow-badge").hidden = !view.isSlowMotion;

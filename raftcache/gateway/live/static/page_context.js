@@ -50,6 +50,7 @@ export class PageContext {
   get outage() {
     const command = this.recording.members.at(-1)?.gateway?.start_command;
     if (this.connectionState === "lost" && command) return `The connection to the gateway is lost. If it is down, run "${command}".`;
+    if (this.connectionState === "forbidden") return `The gateway refuses this page: ${this.connection.reason.replaceAll("`", '"')}.`;
     return NOT_CONNECTED[this.connectionState] ?? "";
   }
 

@@ -232,6 +232,7 @@ def test_connection_over_the_limit_is_503_with_retry_after():
 
 def test_a_client_that_leaves_in_the_middle_of_its_body_writes_nothing(gateway, caplog):
     with gateway.connect() as wire:
+        assert wire.ask("GET", "/healthz").status == 200  # Its user has been checked.
         wire.send(wire.head("PUT", "/api/v1/key/half", b"abcdef") + b"abc")
         wire._socket.shutdown(socket.SHUT_WR)
     for _ in range(20):
