@@ -19,7 +19,7 @@ def require_accounts(users: Collection[str], source: str = "users") -> None:
     try:
         user_ids(users)
     except ValueError as error:
-        hint = "correct or remove the name, or use a number; `up` applies an edit of cluster.yaml"
+        hint = "correct or remove the name, or use the user's number"
         raise BadConfiguration(f"{source}: {error}", hint=hint) from None
 
 

@@ -56,12 +56,17 @@ class Refusal(NamedTuple):
 class LocalUsers:
     """Admits the user of this process, root, and the users with these names or numbers.
 
-    Raises:
-        ValueError: A name is unknown.
+    The commands refuse unknown names. But an account can be deleted later, and that must not keep a
+    process from starting again.
     """
 
     def __init__(self, names: Sequence[str] = ()) -> None:
-        self._ids = {ROOT, os.geteuid(), *user_ids(names)}
+        self._ids = {ROOT, os.geteuid()}
+        for name in names:
+            try:
+                self._ids.update(user_ids([name]))
+            except ValueError as error:
+                _log.warning("%s: remove that name from the setting `users`", error)
         self._owners = None if EVERYBODY in names else _open_lookup()
         self._logged_at = -math.inf
         self._unlogged = 0

@@ -33,11 +33,11 @@ connection matches, the kernel describes a listening socket."""
 class NoOwner(enum.Enum):
     """Why the owner of a connection is unknown."""
 
-    CLOSED = enum.auto()
+    CLOSED = "closed"
     """The other end was closed, and the kernel has forgotten its owner."""
-    ELSEWHERE = enum.auto()
+    ELSEWHERE = "elsewhere"
     """The other end is no socket of this system."""
-    FAILED = enum.auto()
+    FAILED = "failed"
     """The kernel has not answered."""
 
 

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from orchestrator import Cluster, UsageError
-from orchestrator.errors import BadConfiguration, Unfinished
+from orchestrator.errors import Unfinished
 from orchestrator.hosting import readiness
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.config.table import settings_as_text
@@ -129,17 +129,6 @@ def test_up_applies_users_to_all_processes_and_refuses_unknown_names(shell):
 
     edit(shell, users=["no-such-user"], **settings)
     assert shell.document("down")["stopped"] == 3
-
-
-def test_no_node_is_stopped_for_a_restart_after_an_account_was_deleted(shell, monkeypatch):
-    edit(shell, nodes=1, users=["root"])
-    shell.document("up")
-    before = shell.pids()
-    monkeypatch.setattr("pwd.getpwnam", {}.__getitem__)
-
-    with pytest.raises(BadConfiguration, match="no user 'root'"):
-        process_control.restart(cluster_of(shell).paths, ["all"])
-    assert shell.pids() == before
 
 
 def test_only_an_edit_adds_nodes_and_no_edit_removes_any(shell):

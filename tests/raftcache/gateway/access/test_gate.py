@@ -17,9 +17,8 @@ from raftcache.common.system.socket_owners import NoOwner
 from raftcache.gateway import http_service
 from raftcache.gateway.access.gate import STRANGERS_MAX
 from raftcache.gateway.access.roles import Role
-from raftcache.gateway.app import Gateway
 from raftcache.gateway.redis.connections import refused
-from raftcache.gateway.settings import Address, NodeRoutes, Settings, SettingsError
+from raftcache.gateway.settings import Address, NodeRoutes
 from raftcache.standalone import probe_routes
 from tests.raftcache.gateway.route_roles import ALL, PARAMETERS, PUBLIC
 from tests.support.redis_gateway import RedisGateway, command, single_node
@@ -150,12 +149,6 @@ def test_a_gateway_with_tokens_asks_for_them_instead(endpoints, tmp_path):
     with RedisGateway(endpoints, tokens_file=str(tmp_path / "tokens")) as gateway:
         assert ask_redis(gateway.redis_port, command("AUTH", token)) == b"+OK\r\n"
         assert b" 401 " in ask_http(gateway.port, PUT % b"a")
-
-
-def test_an_unknown_user_is_an_error_of_the_settings():
-    settings = Settings(format=1, cluster="", host="", port=None, nodes=[], users=("no one",))
-    with pytest.raises(SettingsError, match="has no user 'no one'"):
-        Gateway(settings)
 
 
 def test_a_system_without_the_lookup_admits_everybody(endpoints, monkeypatch):
