@@ -6,8 +6,11 @@ from contextlib import contextmanager
 
 import pytest
 
+from raftcache.common.system.local_users import can_tell_users
+
 OTHER = 54_321
 is_root = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
+needs_lookup = pytest.mark.skipif(not can_tell_users(), reason="needs a kernel with sock_diag")
 
 
 @contextmanager

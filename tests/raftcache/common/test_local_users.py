@@ -11,7 +11,7 @@ from raftcache.common.system import local_users, socket_owners
 from raftcache.common.system.local_users import LocalUsers, Refusal, can_tell_users, user_ids
 from raftcache.common.system.socket_owners import NoOwner
 from raftcache.common.system.tcp_keepalive import reset_on_close
-from tests.support.users import OTHER, as_another_user, is_root
+from tests.support.users import OTHER, as_another_user, is_root, needs_lookup
 from tests.support.waiting import wait_until
 
 ADDRESSES = [("127.0.0.1", "127.0.0.1"), ("::1", "::1"), ("::", "127.0.0.1")]
@@ -47,6 +47,7 @@ def test_the_own_user_is_admitted_also_after_a_half_close(users, addresses):
 
 
 @is_root
+@needs_lookup
 @pytest.mark.parametrize("addresses", ADDRESSES)
 @pytest.mark.parametrize("names", [[], ["1"], ["1", str(OTHER)], ["all"]])
 def test_another_user_must_be_named(addresses, names):
@@ -56,6 +57,7 @@ def test_another_user_must_be_named(addresses, names):
 
 
 @is_root
+@needs_lookup
 def test_root_is_admitted_by_the_process_of_another_user():
     with as_another_user():
         users = LocalUsers()
@@ -65,6 +67,7 @@ def test_root_is_admitted_by_the_process_of_another_user():
 
 
 @is_root
+@needs_lookup
 @pytest.mark.parametrize("resets", [False, True])
 def test_a_closed_socket_never_counts_as_roots(users, resets):
     with connection(is_other=True) as (client, accepted):
@@ -80,7 +83,7 @@ def test_a_closed_socket_never_counts_as_roots(users, resets):
         wait_until(is_forgotten)
 
 
-@is_root
+@needs_lookup
 def test_a_listening_socket_is_no_owner(users):
     """The kernel describes it if no connection matches, as for a client on another system."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -97,7 +100,7 @@ def test_a_listening_socket_is_no_owner(users):
     assert "`users: all`" in refusal.reason
 
 
-@is_root
+@needs_lookup
 def test_a_lookup_that_fails_later_refuses(users):
     users.close()
     with connection() as (_, accepted):

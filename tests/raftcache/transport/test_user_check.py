@@ -19,10 +19,10 @@ from raftcache.transport.event_socket import Publisher
 from raftcache.transport.peer_sockets import PeerSockets
 from raftcache.transport.poller import has_input
 from raftcache.transport.user_check import REFUSED_CLIENTS_MAX, UserCheck
-from tests.support.users import OTHER, as_another_user, is_root
+from tests.support.users import OTHER, as_another_user, is_root, needs_lookup
 from tests.support.waiting import wait_until
 
-pytestmark = is_root
+pytestmark = [is_root, needs_lookup]
 
 GREETING = b"\xff" + bytes(8) + b"\x7f\x03\x00" + b"NULL".ljust(52, b"\0")
 SUBSCRIPTION = b"\x00\x01\x01"

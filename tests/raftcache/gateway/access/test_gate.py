@@ -22,13 +22,10 @@ from raftcache.gateway.settings import Address, NodeRoutes
 from raftcache.standalone import probe_routes
 from tests.raftcache.gateway.route_roles import ALL, PARAMETERS, PUBLIC
 from tests.support.redis_gateway import RedisGateway, command, single_node
-from tests.support.users import OTHER, is_root
+from tests.support.users import OTHER, is_root, needs_lookup
 from tests.support.waiting import BOUND_S, wait_until
 
-pytestmark = [
-    is_root,
-    pytest.mark.skipif(not local_users.can_tell_users(), reason="the system does not tell users"),
-]
+pytestmark = [is_root, needs_lookup]
 
 REASON = Refusal(OTHER).reason
 NOPERM = f"-NOPERM {REASON}\r\n".encode()
