@@ -14,8 +14,9 @@ from raftcache.client.requests.sessions import Session
 from raftcache.client.requests.specs import RequestSpec
 from raftcache.errors import NoSpace, OutcomeUnknown, OverQuota, TooLarge, Unreachable
 from tests.support.effort import scaled
-from tests.support.fake_node import refusal
+from tests.support.fake_node import FakeNode, refusal
 from tests.support.memory_store import MemoryStore, refusing
+from tests.support.waiting import BOUND_S
 
 from .actor import Actor
 
@@ -128,6 +129,20 @@ def test_one_waiter_takes_over_from_a_caller_that_did_not_finish(store, end):
 
     assert first.run().claim is not None
     assert [actor.run() for actor in others] == [None, None]
+
+
+@pytest.mark.parametrize(("readable", "warnings"), [((), 1), (("get",), 0)])
+def test_a_client_that_may_not_even_read_is_warned_once(readable, warnings, caplog):
+    def answer(_node, request):
+        if request["op"] in readable:
+            return {"found": False, "store_rev": 1}
+        return refusal("forbidden", message="the user ada has no access")
+
+    with FakeNode(answer) as node, Client(node.endpoint) as client:
+        function = cached(client, ttl=60, patience=BOUND_S)(slow)
+        assert (function(1), function(2)) == (1, 2)
+
+    assert caplog.text.count("the user ada has no access") == warnings
 
 
 @pytest.mark.parametrize("error", [None, TooLarge, OverQuota, NoSpace])
