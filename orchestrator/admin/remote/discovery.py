@@ -4,7 +4,7 @@ import socket
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any, NamedTuple
 
 import msgspec
@@ -28,6 +28,7 @@ OTHERS_SECONDS = 0.1
 """How long to wait for other replies afterwards."""
 _CONNECT_SECONDS = 1.0
 _SILENT = "does not answer"
+_FORBIDDEN = "forbidden: "
 
 
 class Found(NamedTuple):
@@ -103,6 +104,10 @@ def _first_statuses(endpoints: Sequence[str], prober: Prober, seconds: float) ->
 def unreachable(endpoints: Iterable[str], source: str, key: ClientKey | None) -> NoCluster:
     """Return the error for a cluster of which no node answers, with the reason for each."""
     found = reasons(endpoints, key)
+    if any(_FORBIDDEN in reason for reason in found):  # The reason includes the advice.
+        return NoCluster(
+            "\n".join([f"the nodes at the addresses in {source} refuse access", *found])
+        )
     hint = "check that the nodes run, and that these are their ports for clients"
     if any(_SILENT in reason for reason in found):
         hint += "\na node that has reached limits.clients says so in its log"
@@ -179,10 +184,18 @@ def _refusal(endpoint: str, key: ClientKey | None) -> str | None:
     wait_ms = _CONNECT_SECONDS * 1_000
     with zmq.Context() as context, closing(Connection(context, endpoint, key=key)) as connection:
         if connection.send(msgspec.msgpack.encode({"op": "status", "id": 1}), wait_ms):
-            reply = connection.receive() if connection.wait(wait_ms) else None
-            return WRONG_PORT if WRONG_PORT.encode() in (reply or b"") else None
+            return _refusal_in(connection.receive() if connection.wait(wait_ms) else None)
         has_ended = connection.has_ended()
         found = identify(endpoint)
         if found is None and has_ended:
             return connection.failure().replace("key=FILE", "--key FILE")
         return found
+
+
+def _refusal_in(reply: bytes | None) -> str | None:
+    """Return the reason in a reply, if the port or the user is wrong."""
+    with suppress(msgspec.DecodeError, UnicodeDecodeError):
+        fields = msgspec.msgpack.decode(reply or b"", type=dict)
+        if fields.get("error") == "forbidden":
+            return f"{_FORBIDDEN}{fields.get('message')}"
+    return WRONG_PORT if WRONG_PORT.encode() in (reply or b"") else None

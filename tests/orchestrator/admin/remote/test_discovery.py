@@ -12,9 +12,10 @@ from orchestrator.admin.remote.access import RemoteAccess
 from orchestrator.errors import NoCluster, NoQuorum, UsageError
 from raftcache.client.requests.routing import Kind
 from raftcache.client.requests.specs import RequestSpec
+from raftcache.common.system.local_users import Refusal
 from raftcache.status import Status
 from tests.orchestrator.admin.scripted import CLUSTER_ID, GONE
-from tests.support.fake_node import FakeNode, Fields, Request
+from tests.support.fake_node import FakeNode, Fields, Request, refusal
 from tests.support.slow_link import SlowLink
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -133,6 +134,19 @@ def test_each_address_has_its_reason_if_no_node_answers(stack, short_timeouts) -
     assert refuses == f"{GONE.removeprefix('tcp://')}: Connection refused"
     assert listens.startswith(f"{place.removeprefix('tcp://')}: accepts connections, but does not")
     assert caught.value.hint.endswith("over a slow link, raise --timeout")
+
+
+def test_a_refused_user_gets_the_reason_and_no_other_advice(stack) -> None:
+    reason = Refusal(54_321).reason
+    refusing = stack.enter_context(FakeNode(lambda *_: refusal("forbidden", message=reason)))
+
+    with pytest.raises(NoCluster) as caught:
+        RemoteAccess([GONE, refusing.endpoint], "--endpoints").load()
+
+    first, _, last = caught.value.message.splitlines()
+    assert first == "the nodes at the addresses in --endpoints refuse access"
+    assert last.endswith(reason)
+    assert not caught.value.hint
 
 
 def test_a_cluster_that_was_found_once_is_not_forgotten(request) -> None:
