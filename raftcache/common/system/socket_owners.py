@@ -4,6 +4,7 @@ The answer takes about 10 µs, whereas reading ``/proc/net/tcp`` takes milliseco
 """
 
 import enum
+import errno
 import os
 import socket
 import struct
@@ -28,6 +29,8 @@ _REPLY_BYTES_MAX: Final = 1_024
 _CONNECTED_STATES: Final = (1, 4, 5)
 """ESTABLISHED, FIN_WAIT1 and FIN_WAIT2. A socket in another state only has the same port: if no
 connection matches, the kernel describes a listening socket."""
+_NO_FREE_PORT: Final = (errno.EADDRINUSE, errno.EADDRNOTAVAIL)
+"""These errors say nothing about the system, so they must not turn the check off."""
 
 
 class NoOwner(enum.Enum):
@@ -64,9 +67,10 @@ class SocketOwners:
         self._kernel = _connect_to_kernel()
         try:
             self._test_own_connection()
-        except OSError:
-            self.close()
-            raise
+        except OSError as error:
+            if error.errno not in _NO_FREE_PORT:
+                self.close()
+                raise
 
     def owner_of(self, connection: Connected) -> int | NoOwner:
         """Return the ID of the user who has created the other end of a connection."""
@@ -90,13 +94,14 @@ class SocketOwners:
         self._kernel.close()
 
     def _test_own_connection(self) -> None:
-        """Some systems that imitate Linux accept the question, but do not know the answer."""
-        with (
-            socket.create_server(("127.0.0.1", 0)) as listener,
-            socket.create_connection(listener.getsockname()),
-            listener.accept()[0] as accepted,
-        ):
-            if self.owner_of(accepted) != os.geteuid():
+        """Some systems that imitate Linux accept the question, but do not know the answer.
+
+        The socket connects to itself, because another user could be the first at a listening one.
+        """
+        with socket.socket() as own:
+            own.bind(("127.0.0.1", 0))
+            own.connect(own.getsockname())
+            if self.owner_of(own) != os.geteuid():
                 raise OSError("the kernel does not name the owner of a socket")
 
 

@@ -1,9 +1,10 @@
 """Which local users are admitted at a port without credentials."""
 
+import errno
 import os
 import pwd
 import socket
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 
 import pytest
 
@@ -118,6 +119,32 @@ def test_a_system_without_the_lookup_admits_everybody(monkeypatch, failing):
     assert not can_tell_users()
     with connection() as (_, accepted):
         assert LocalUsers().refusal_of(accepted) is None
+
+
+@needs_lookup
+@pytest.mark.parametrize("number", [errno.EADDRINUSE, errno.EADDRNOTAVAIL])
+def test_a_lack_of_free_ports_at_the_start_does_not_admit_everybody(monkeypatch, number):
+    def refuse(*_):
+        raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr(socket.socket, "bind", refuse)
+
+    assert can_tell_users()
+
+
+@is_root
+@needs_lookup
+def test_another_user_cannot_disturb_the_test_at_the_start(monkeypatch):
+    listen = socket.socket.listen
+
+    def let_another_user_in(listener, *backlog):
+        listen(listener, *backlog)
+        with as_another_user():
+            stack.enter_context(socket.create_connection(listener.getsockname()))
+
+    monkeypatch.setattr(socket.socket, "listen", let_another_user_in)
+    with ExitStack() as stack:
+        assert can_tell_users()
 
 
 def test_users_are_named_by_name_or_number():
