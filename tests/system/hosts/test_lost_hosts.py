@@ -96,7 +96,9 @@ def test_connections_with_a_full_window_end_when_their_host_is_lost(network, tmp
     # the network namespace of this test.
     Path("/proc/sys/net/ipv4/tcp_retries2").write_text("200")
     with ExitStack() as stack:
-        gateway = stack.enter_context(RedisGateway(stack.enter_context(single_node(tmp_path))))
+        endpoints = stack.enter_context(single_node(tmp_path))
+        # The clients have no token, and another host's connections belong to no local user.
+        gateway = stack.enter_context(RedisGateway(endpoints, users=("all",)))
         wire = stack.enter_context(gateway.wire())
         context = stack.enter_context(zmq.Context())
         native = ClientSocket(context, "tcp://*:7400", frame_bytes_max=100, connections_max=1)
