@@ -104,7 +104,8 @@ def setup_of(kind, shape):
     if kind == "stream":
         return tuple(("XADD", key, f"1-{n}", "f", item) for n, item in enumerate(items))
     if kind == "strings":
-        return (("MSET", *chain(*zip(arguments_of(["keys"], shape), items, strict=True))),)
+        pairs = zip(arguments_of(["keys"], shape), items, strict=True)
+        return tuple(("SET", *pair) for pair in pairs)  # One `MSET` could exceed a limit.
     words = {
         "string": "SET key item",
         "list": "RPUSH key items",

@@ -191,8 +191,7 @@ def test_the_limit_of_changed_keys_is_exact_for_one_command(servers, name, run):
         for shape in (Shape(limit), Shape(limit + 1))
     ]
 
-    runs_key_by_key = run is alone and name != "MSETNX"
-    assert refusals == [False, not runs_key_by_key]
+    assert refusals == [False, True]
 
 
 @pytest.mark.processes
