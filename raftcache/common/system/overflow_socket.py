@@ -14,6 +14,8 @@ import sys
 from contextlib import suppress
 from typing import Final
 
+from .tcp_info import tcp_info
+
 CONNECTIONS_MAX: Final = 4_096
 """How many connections the kernel keeps. It does not answer further ones."""
 _ATTACH_PROGRAM: Final = 51
@@ -55,9 +57,8 @@ class OverflowSocket:
         self._close(before)
 
     def _close(self, overflow: sockets.socket | None) -> None:
-        if sys.platform == "linux" and overflow is not None:
-            information = overflow.getsockopt(sockets.IPPROTO_TCP, sockets.TCP_INFO, _WAITING.size)
-            self.closed += _WAITING.unpack(information)[0]
+        if overflow is not None:
+            self.closed += tcp_info(overflow, _WAITING)[0]
             overflow.close()
 
 

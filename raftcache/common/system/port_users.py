@@ -47,9 +47,10 @@ def this_user_listens_at(port: int) -> bool:
 
     Linux tells that even while the process exits, when psutil no longer finds it (proc_net(5)).
     """
-    if sys.platform != "linux":
+    try:
+        rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    except OSError:  # This is not Linux, or a sandbox hides the table.
         return bool(pid_at_port(port))
-    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
     return any(
         row[1].endswith(f":{port:04X}") and row[3] == _LISTEN_IN_PROC and int(row[7]) == os.getuid()
         for row in rows

@@ -69,7 +69,9 @@ def _sample_from_proc(pid: int) -> Sample | None:
     except OSError:
         return None
     # The name is in parentheses, and may contain spaces and parentheses itself.
-    fields = raw[raw.rindex(b")") + 2 :].split()
+    fields = raw.rpartition(b")")[2].split()
+    if len(fields) <= _RESIDENT_FIELD:
+        return None
     state = fields[_STATE_FIELD]
     # This is the state of the main thread. After it has ended, another thread that waits for the
     # disk may still hold ports and files.

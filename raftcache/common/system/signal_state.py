@@ -1,10 +1,12 @@
 """Finds out who sent a signal, and which signals a process has pending or ignores."""
 
+import re
 import select
 import signal
 import subprocess
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 _WAIT_IN_SHELL = 'read _ || exec "$@" >&2'
@@ -65,10 +67,9 @@ def ignores(pid: int, number: int) -> bool:
 
 
 def _is_among(pid: int, field: str, number: int) -> bool:
-    """Return whether a signal set of /proc/PID/status has a signal; True if it can't be read."""
-    try:
-        lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    except OSError:
-        return True
-    [signals] = (line.split()[1] for line in lines if line.startswith(field))
-    return bool(int(signals, 16) >> (number - 1) & 1)
+    """Return whether a signal set of /proc/PID/status has a signal; True if that is unknown."""
+    with suppress(OSError):
+        status = Path(f"/proc/{pid}/status").read_text(errors="replace")
+        if found := re.search(rf"^{field}:\s*([0-9a-f]+)$", status, re.MULTILINE):
+            return bool(int(found[1], 16) >> (number - 1) & 1)
+    return True

@@ -20,6 +20,8 @@ from typing import Final
 
 import zmq
 
+from .tcp_info import tcp_info
+
 SILENCE_SECONDS: Final = 30
 """A peer is considered dead if it acknowledges neither data nor probes for this long."""
 KERNEL_BACKOFF_SECONDS: Final = 120
@@ -68,15 +70,12 @@ def limit_backoff(tcp_socket: socket.socket, seconds: int) -> None:
 
 
 def is_lost(connection: socket.socket) -> bool:
-    """Return whether the other host has stopped acknowledging data and probes."""
-    if sys.platform != "linux":  # Other kernels do not tell, and give up after their own timeouts.
-        return False
-    try:
-        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-    except OSError:  # It is closed, or does not use TCP.
-        return False
-    retransmissions, probes, silent_ms = _TCP_INFO.unpack(info)
-    unanswered: int = max(retransmissions, probes)
+    """Return whether the other host has stopped acknowledging data and probes.
+
+    Only Linux tells that. Other kernels give up after their own timeouts.
+    """
+    retransmissions, probes, silent_ms = tcp_info(connection, _TCP_INFO)
+    unanswered = max(retransmissions, probes)
     return unanswered >= _UNANSWERED_MIN and silent_ms >= SILENCE_SECONDS * 1_000
 
 

@@ -6,12 +6,17 @@ import select
 import socket
 import struct
 import sys
+import termios
+from contextlib import suppress
 from typing import Final, NamedTuple
+
+from .tcp_info import tcp_info
 
 _SIOCOUTQNSD: Final = 0x894B
 """Asks Linux how many bytes of a socket it has not sent yet."""
-_LINUX_CLOSED: Final = b"\x07"
-"""The first byte of ``tcp_info`` for a connection that has ended."""
+_LINUX_STATE: Final = struct.Struct("=B")
+_LINUX_CLOSED: Final = 7
+"""The state in ``tcp_info`` of a connection that has ended."""
 _LINUX_BYTE_COUNTS: Final = struct.Struct("=128xQ64xQQ")
 """Where ``tcp_info`` has the numbers of received, sent and retransmitted bytes."""
 _LINUX_ROUND_TRIP: Final = struct.Struct("=68xI")
@@ -40,9 +45,13 @@ class _MacosInfo(NamedTuple):
 
 
 def unsent_in_kernel(connection: socket.socket) -> int:
-    """Return how many bytes of a connection the kernel has not sent."""
+    """Return how many bytes of a connection the kernel has not sent; zero if it does not tell."""
     if sys.platform == "linux":
-        return int.from_bytes(fcntl.ioctl(connection, _SIOCOUTQNSD, bytes(4)), sys.byteorder)
+        # QEMU knows only the second count, in which bytes stay until they are acknowledged.
+        for count in (_SIOCOUTQNSD, termios.TIOCOUTQ):
+            with suppress(OSError):
+                return int.from_bytes(fcntl.ioctl(connection, count, bytes(4)), sys.byteorder)
+        return 0
     info = _macos_info(connection)
     if info.state == _MACOS_CLOSED:  # The buffer is gone, so nothing is known to have been sent.
         return sys.maxsize
@@ -52,7 +61,7 @@ def unsent_in_kernel(connection: socket.socket) -> int:
 def has_ended(connection: socket.socket) -> bool:
     """Return whether the kernel has ended a connection, as after a reset."""
     if sys.platform == "linux":
-        return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == _LINUX_CLOSED
+        return tcp_info(connection, _LINUX_STATE)[0] == _LINUX_CLOSED
     return _macos_info(connection).state == _MACOS_CLOSED
 
 
@@ -66,10 +75,7 @@ def peer_has_closed(descriptor: int) -> bool:
 def transferred_bytes(connection: socket.socket) -> tuple[int, int]:
     """Return how many bytes a connection has received and sent; zeros where that is unknown."""
     if sys.platform == "linux":
-        raw = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LINUX_BYTE_COUNTS.size)
-        if len(raw) < _LINUX_BYTE_COUNTS.size:  # an old kernel
-            return 0, 0
-        received, sent, retransmitted = _LINUX_BYTE_COUNTS.unpack(raw)
+        received, sent, retransmitted = tcp_info(connection, _LINUX_BYTE_COUNTS)
         return received, sent - retransmitted
     info = _macos_info(connection)
     return info.received, info.sent - info.retransmitted
@@ -78,8 +84,7 @@ def transferred_bytes(connection: socket.socket) -> tuple[int, int]:
 def round_trip_ms(connection: socket.socket) -> int:
     """Return the round-trip time that the kernel has measured; zero where that is unknown."""
     if sys.platform == "linux":
-        raw = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LINUX_ROUND_TRIP.size)
-        return int(_LINUX_ROUND_TRIP.unpack(raw)[0]) // 1_000
+        return tcp_info(connection, _LINUX_ROUND_TRIP)[0] // 1_000
     return _macos_info(connection).round_trip_ms
 
 
@@ -89,4 +94,6 @@ def _macos_info(connection: socket.socket) -> _MacosInfo:
     except OSError as error:
         is_unsupported = error.errno in {errno.ENOPROTOOPT, errno.EOPNOTSUPP}
         return _MacosInfo(_MACOS_ESTABLISHED if is_unsupported else _MACOS_CLOSED)
+    if len(raw) < _MACOS_INFO.size:
+        return _MacosInfo(_MACOS_ESTABLISHED)
     return _MacosInfo(*_MACOS_INFO.unpack(raw))

@@ -65,9 +65,9 @@ def accepts_connections(path: Path) -> bool:
 
 def peer_pid(connection: socket.socket) -> int | None:
     """Return the pid at the other end: 0 if it is outside our pid namespace, None if unknown."""
-    if sys.platform == "linux":
-        raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-        return int(_CREDENTIALS.unpack(raw)[0])
-    with suppress(OSError):
+    with suppress(OSError, struct.error):
+        if sys.platform == "linux":
+            raw = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
+            return int(_CREDENTIALS.unpack(raw)[0])
         return connection.getsockopt(_SOL_LOCAL, _LOCAL_PEERPID) or None
     return None

@@ -118,6 +118,13 @@ def test_bytes_beyond_either_window_are_unsent(window, unsent):
     assert not tcp_state.has_ended(connection)
 
 
+def test_a_short_answer_does_not_end_a_connection():
+    connection = Mock(getsockopt=lambda *_: bytes(4))
+
+    assert tcp_state.unsent_in_kernel(connection) == 0
+    assert not tcp_state.has_ended(connection)
+
+
 def test_no_reply_counts_as_sent_after_a_reset():
     connection = Mock(getsockopt=Mock(side_effect=failure(errno.ECONNRESET)))
 
