@@ -1,12 +1,15 @@
 """Operations that the parts of a gateway hand to its backend in the same turn."""
 
 import asyncio
+import math
 from random import Random
 
 import pytest
 
+from raftcache.errors import NoSpace
 from raftcache.gateway.redis.backend.command_queue import Lane
 from raftcache.gateway.redis.backend.context import CommandContext
+from raftcache.gateway.redis.blocking.kept_pops import Arrivals
 from raftcache.gateway.redis.blocking.unacknowledged import UnacknowledgedPops
 from raftcache.gateway.redis.jobs.callers import Caller
 from raftcache.gateway.redis.jobs.connected_workers import ConnectedWorkers
@@ -96,6 +99,31 @@ def test_pops_of_which_some_are_acknowledged_and_some_requeued(gateway, seed):
 
     left = gateway.wire.ask("LRANGE", "queue", 0, -1).split()[2::2]
     assert left == [job for job, was_delivered in were_delivered.items() if not was_delivered]
+
+
+def test_a_requeue_that_overtakes_the_record_of_its_delivery_shares_no_request(gateway, seed):
+    """While space is short, the operations of a worker's request are classified as its writes."""
+    backend, job = gateway.state.backend, b"job-%d" % seed
+    gateway.wire.ask("RPUSH", "queue", job)
+
+    async def send(operation):
+        return (await backend.execute([operation], backend.new_context()))[0]
+
+    async def requeue_beside_a_write():
+        pops = UnacknowledgedPops(backend, drops=False)
+        number, _ = await pops.pop(pop(b"redis/0/queue"), send)
+        backend.note_lack_of_space(NoSpace("the disk is full"))
+        pops.keep(object(), number)(True)
+        await asyncio.sleep(0)  # The record of the delivery now waits for a client's write.
+        pops.kept.on_dropped(Arrivals(0, math.inf))
+        write = push(b"redis/0/other", b"element")
+        results = await backend.execute([write], CommandContext(BOUND_S, (Caller(),)))
+        assert results[0]["ok"]
+        await pops.await_resolved()
+
+    gateway.gateway.run(requeue_beside_a_write())
+
+    assert gateway.wire.ask("LRANGE", "queue", 0, -1).split()[2::2] == [job]
 
 
 def test_a_shared_request_waits_as_long_as_any_of_its_commands(gateway, seed):
