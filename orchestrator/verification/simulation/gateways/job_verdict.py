@@ -141,6 +141,9 @@ class JobVerdict:
         has_left = record.socket.closed_us < min(record.answered_us, pop.socket.process.closing_us)
         if record.purpose == "lookup" and has_left:
             return "the worker's socket timed out or broke during its lookup"
+        if record.purpose == "lookup" and record.replies and not record.is_received:
+            # To the gateway, this looks like a worker that has got the reply and run the job.
+            return "the connection broke after the gateway had answered the lookup"
         was_cut_short = pop.socket.process.closing_us < pop.answered_us + DRAIN_LEFT_US
         is_late = record.arrived_us >= _release_us(pop) and not was_cut_short
         return "the record did not arrive in time, and failed" if is_late else ""
@@ -301,4 +304,6 @@ def _may_be_dropped_record(write: Exchange, pop: Exchange) -> bool:
     is_stopping = socket.process.closing_us < write.answered_us
     has_given_up = socket.closed_us < NEVER or bool(write.replies)
     is_exempt = write.purpose in {"enqueue", "lookup"} and has_given_up and not is_stopping
-    return not is_exempt and min(write.answered_us, socket.closed_us) <= _next_pop_us(pop)
+    # A stop drops the write before its client can notice that, and send another pop.
+    dropped_us = min(write.answered_us, socket.closed_us, socket.process.closing_us)
+    return not is_exempt and dropped_us <= _next_pop_us(pop)
