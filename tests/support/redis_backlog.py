@@ -2,15 +2,17 @@
 
 import math
 
-from raftcache.gateway.redis.connections import input_turns
-from raftcache.gateway.redis.limits import BACKLOG_COMMANDS_MIN
+from raftcache.gateway.redis.backend import command_queue
+from raftcache.gateway.redis.connections import connection, input_turns
+from raftcache.gateway.redis.limits import BACKLOG_COMMANDS_MIN, SMALL_INPUT_BYTES
 
 from .redis_cluster import mentions
 from .redis_gateway import command
 from .waiting import wait_until
 
 LARGE = bytes(100_000)
-"""It takes two reads of the gateway, and fits into the buffers of the kernel."""
+"""It takes two reads of the gateway, and fits into the buffers of the kernel. So does the close of
+its connection. :func:`fill_backlog` lowers the size that needs a turn to match."""
 
 
 def server_of(cluster):
@@ -26,14 +28,16 @@ def count_running(cluster):
     return sum(bool(each.running) for each in list(server_of(cluster)._connections))
 
 
-def fill_backlog(cluster, monkeypatch):
+def fill_backlog(cluster, monkeypatch, turn_bytes=SMALL_INPUT_BYTES):
     """Delay large writes of the key ``page`` until no turns are left; return their connections."""
     monkeypatch.setattr(input_turns, "BACKLOG_BYTES_MAX", BACKLOG_COMMANDS_MIN * 1_000)
+    for module in (connection, command_queue):
+        monkeypatch.setattr(module, "TURN_BYTES", turn_bytes)
     monkeypatch.setattr(input_turns, "STANDSTILL_SECONDS", math.inf)
     cluster.delay(mentions("page"))
     wires = [cluster.connect() for _ in range(BACKLOG_COMMANDS_MIN)]
     for count, wire in enumerate(wires, 1):
-        wire.send(command("SET", "page", LARGE))
+        wire.send(command("SET", "page", bytes(max(len(LARGE), turn_bytes))))
         wait_until(lambda count=count: count_running(cluster) == count, "the write runs")
     turns = server_of(cluster)._memory.turns
     cluster.gateway._loop.call_soon_threadsafe(turns._measure)

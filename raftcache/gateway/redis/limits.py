@@ -122,7 +122,9 @@ connections with the most are closed even if their clients read."""
 SILENT_COMMAND_SECONDS: Final = 30.0
 """A client is stalled if it sends nothing for this long within a command or a transaction."""
 SMALL_INPUT_BYTES: Final = 16 * KIB
-"""With less input than this, a connection is read whatever the backlog is."""
+"""With less input than this, a connection is read even if memory is short."""
+TURN_BYTES: Final = 256 * KIB
+"""Only a cache command or transaction above this size waits for the backlog before it is read."""
 BACKLOG_BYTES_MAX: Final = 8 * MIB
 """While large commands of this total size are running, further large commands are not read."""
 BACKLOG_COMMANDS_MIN: Final = 8

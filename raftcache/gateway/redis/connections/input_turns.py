@@ -1,16 +1,16 @@
 """Decides which connections may receive large input, so that a backlog waits outside the gateway.
 
-A connection needs a *turn* to read on when it has ``SMALL_INPUT_BYTES`` of commands that have not
-begun. Without a turn, its socket is not read, and TCP makes its client wait. Turns are given out in
-the order of arrival while few large commands are running or arriving fast. A turn lasts until its
-command or its transaction runs, so half-received commands never wait for each other, and a slow
-sender delays nobody.
+A connection needs a *turn* to read a cache command above ``TURN_BYTES``. Without a turn,
+its socket is not read, and TCP makes its client wait. Turns are given out in the order of arrival
+while few large commands are running or arriving fast. A turn lasts until its command or its
+transaction runs, so half-received commands never wait for each other, and a slow sender delays
+nobody.
 
 The backlog only has to keep the cluster busy. A longer backlog would take memory, and its clients
 would time out during the execution of their commands.
 
-While memory is short (:mod:`.total_memory`), turns are only for one exempt connection, and for the
-commands that fit into a reserve.
+While memory is short (:mod:`.total_memory`), any input of ``SMALL_INPUT_BYTES`` needs a turn. Turns
+are then only for one exempt connection, and for the commands that fit into a reserve.
 """
 
 import asyncio

@@ -154,6 +154,16 @@ class Parser:
         return max(0, self._length - self._chunk_bytes - len(self._data) + self._position)
 
     @property
+    def command_bytes(self) -> int:
+        """The size of the command that is being received, as far as it is announced."""
+        return self._size
+
+    @property
+    def first_arguments(self) -> list[bytes]:
+        """The complete arguments of the command that is being received."""
+        return self._arguments or []
+
+    @property
     def has_input(self) -> bool:
         """Whether a complete or incomplete command is buffered."""
         return bool(self.ready or self._data or self._chunks or self._missing or self._dropped)

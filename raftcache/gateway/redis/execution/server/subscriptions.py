@@ -58,6 +58,8 @@ async def _catch_up(client: ClientState) -> None:
     except (TimeoutError, ReplyError):
         if not client.subscriber.count:
             gateway.channels.remove(client.subscriber)
+        if client.link.has_left():  # After a half-close, it reads the replies but gets no message.
+            return
         if client.link.is_ending:
             client.link.hang_up()
         raise unavailable(_NOT_ANSWERED) from None
@@ -81,7 +83,7 @@ def subscribe(client: ClientState, arguments: Arguments, *, is_pattern: bool) ->
         raise ReplyError(_NEVER_PUBLISHED)
     confirmations = []
     for name in names:
-        if not client.link.is_ending:
+        if client.id in client.gateway.clients:  # Otherwise nothing would end the subscription.
             client.gateway.channels.subscribe(subscriber, name, is_pattern=is_pattern)
         confirmations.append(push(arguments[0].lower(), name, subscriber.count))
     return _confirm(client, confirmations)

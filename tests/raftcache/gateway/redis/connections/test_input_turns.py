@@ -1,20 +1,19 @@
 """Large commands wait outside the gateway while it has a backlog, and all are served in turn."""
 
 import gc
-import math
 from concurrent.futures import ThreadPoolExecutor
 from socket import SHUT_WR
 
 import pytest
 
-from raftcache.client.connections.asyncio import request_queue
 from raftcache.errors import RequestError
-from raftcache.gateway.redis.backend import command_queue
-from raftcache.gateway.redis.connections import input_turns
+from raftcache.gateway.redis.connections import connection, input_turns
 from raftcache.gateway.redis.limits import (
+    ARGUMENT_OVERHEAD_BYTES,
     BACKLOG_BYTES_MAX,
     BACKLOG_COMMANDS_MIN,
     SMALL_INPUT_BYTES,
+    TURN_BYTES,
 )
 from raftcache.gateway.redis.scripts.group_runs import GroupRun
 from tests.support.fake_node import refusal
@@ -59,11 +58,10 @@ def encoded(commands):
     return b"".join(command(*each) for each in commands)
 
 
-@pytest.mark.parametrize("database", [0, JOBS])
 @pytest.mark.parametrize("commands", INPUTS)
-def test_large_input_waits_for_the_backlog(cluster, monkeypatch, commands, database):
+def test_large_input_waits_for_the_backlog(cluster, monkeypatch, commands):
     first = fill_backlog(cluster, monkeypatch)
-    wire = send_and_wait(cluster, cluster.connect(database), encoded(commands))
+    wire = send_and_wait(cluster, cluster.connect(), encoded(commands))
     cluster.advance(1)
     assert (count_waiting(cluster), count_running(cluster)) == (1, len(first))
 
@@ -88,15 +86,32 @@ def test_a_transaction_of_small_commands_waits_once_it_is_large(cluster, monkeyp
     assert wire.ask("EXEC").endswith(OK)
 
 
-@pytest.mark.parametrize("database", [0, JOBS])
-def test_small_commands_pass_a_backlog(cluster, monkeypatch, database):
+@pytest.mark.parametrize("extra_bytes", [0, 1])
+def test_only_a_command_above_256_kib_waits_for_a_turn(cluster, monkeypatch, extra_bytes):
+    first = fill_backlog(cluster, monkeypatch, TURN_BYTES)
+    size = 256 * 1024 - len("SETk") - 3 * ARGUMENT_OVERHEAD_BYTES + extra_bytes
+    wire = cluster.connect()
+    with ThreadPoolExecutor(1) as pool:  # The buffers of the kernel may not take it all.
+        pool.submit(wire.send, command("SET", "k", bytes(size)))
+        wait_until(lambda: count_waiting(cluster) or count_running(cluster) > len(first))
+        assert count_waiting(cluster) == extra_bytes
+
+        cluster.recover()
+
+    assert wire.read() == OK
+
+
+@pytest.mark.parametrize(("database", "key"), [(JOBS, "jobs"), (0, "huey.redis.shop")])
+def test_jobs_and_reads_pass_a_backlog_also_after_a_half_close(cluster, monkeypatch, database, key):
     fill_backlog(cluster, monkeypatch)
     send_and_wait(cluster, cluster.connect(), command(*SET))
     wire = cluster.connect(database)
 
-    assert wire.ask("PING") == b"+PONG\r\n"
-    assert wire.ask("SET", "small", bytes(SMALL_INPUT_BYTES - 1_000)) == OK
-    assert wire.ask("EXISTS", "small") == b":1\r\n"
+    wire.send(command("RPUSH", key, bytes(2 * TURN_BYTES)))
+    wire.socket.shutdown(SHUT_WR)
+
+    assert wire.read() == b":1\r\n"
+    assert cluster.connect(database).ask("LLEN", key) == b":1\r\n"
 
 
 def order_of_turns(cluster, monkeypatch, *, abandoned):
@@ -114,7 +129,6 @@ def order_of_turns(cluster, monkeypatch, *, abandoned):
         grant(turns, reader)
 
     monkeypatch.setattr(input_turns.InputTurns, "_grant", record)
-    cluster.advance(1)
     for wire in wires[:abandoned]:
         wire.socket.shutdown(SHUT_WR)
     cluster.recover()
@@ -132,7 +146,6 @@ def test_the_command_of_a_client_that_has_left_is_not_executed(cluster, monkeypa
     assert sorted(cluster.names) == ["1", "2", "3", "page"]
 
 
-@pytest.mark.parametrize("database", [0, JOBS])
 @pytest.mark.parametrize(
     "later",
     [
@@ -148,13 +161,12 @@ def test_the_command_of_a_client_that_has_left_is_not_executed(cluster, monkeypa
     ],
 )
 def test_a_pipeline_ends_when_its_client_leaves_while_waiting_for_a_turn(
-    cluster, monkeypatch, database, later
+    cluster, monkeypatch, later
 ):
-    cluster.connect(database).ask("SET", "source", "job")
+    cluster.wire.ask("SET", "source", "job")
     fill_backlog(cluster, monkeypatch)
     pipeline = b"".join(command(*each) for each in [("RPUSH", "copy", LARGE), *later])
-    wire = send_and_wait(cluster, cluster.connect(database), pipeline)
-    cluster.advance(1)
+    wire = send_and_wait(cluster, cluster.connect(), pipeline)
     wire.socket.shutdown(SHUT_WR)
 
     cluster.recover()
@@ -210,15 +222,16 @@ def test_commands_count_as_a_backlog_while_they_arrive_fast(cluster, missing, ro
 
 def test_commands_that_stand_still_hold_up_no_others(cluster, monkeypatch):
     stuck = fill_backlog(cluster, monkeypatch)
-    wire = send_and_wait(cluster, cluster.connect(JOBS), command(*SET))
+    send_and_wait(cluster, cluster.connect(), command(*SET))
 
     monkeypatch.setattr(input_turns, "STANDSTILL_SECONDS", 0.01)
 
-    assert wire.read() == OK
+    wait_until(lambda: count_running(cluster) > len(stuck), "the write is read")
     assert not any(map(has_reply, stuck))
 
 
 def test_half_received_commands_hold_up_no_others(cluster, monkeypatch):
+    monkeypatch.setattr(connection, "TURN_BYTES", SMALL_INPUT_BYTES)
     monkeypatch.setattr(input_turns, "BACKLOG_BYTES_MAX", BACKLOG_COMMANDS_MIN * 1_000)
     slow = [cluster.connect() for _ in range(3 * BACKLOG_COMMANDS_MIN)]
     for wire in slow:
@@ -323,38 +336,21 @@ def test_a_refused_write_of_a_producer_keeps_no_frames(cluster, write, error):
     assert sum(error.__traceback__ is not None for error in errors) <= 2
 
 
-def test_a_queued_write_of_a_client_that_has_left_is_dropped(cluster):
-    cluster.delay(mentions("first"))
-    cluster.wire.send(command("SET", "first", LARGE))
-    cluster.await_delayed()
-    with cluster.connect() as wire:
-        wire.send(command("SET", "second", LARGE))
-        wait_until(lambda: count_running(cluster) == 2, "the write is queued")
-    cluster.advance(1)
-
-    cluster.recover()
-
-    assert cluster.wire.read() == cluster.wire.ask("SET", "third", LARGE) == OK
-    assert sorted(cluster.names) == ["first", "third"]
-
-
-def test_a_pipeline_ends_when_its_queued_write_is_dropped(cluster):
+def test_a_write_that_has_waited_for_a_turn_is_dropped_from_the_queue(cluster, monkeypatch):
+    """Nothing behind it runs either."""
     cluster.wire.ask("SET", "source", "value")
-    cluster.delay(mentions("first"))
-    cluster.wire.send(command("SET", "first", LARGE))
-    cluster.await_delayed()
-    wire = cluster.connect()
-    wire.send(command("SET", "copy", LARGE))
-    wait_until(lambda: count_running(cluster) == 2, "the write is queued")
+    first = fill_backlog(cluster, monkeypatch)
+    wire = send_and_wait(cluster, cluster.connect(), command("SET", "copy", LARGE))
+    monkeypatch.setattr(input_turns, "STANDSTILL_SECONDS", 0.01)
+    wait_until(lambda: count_running(cluster) > len(first), "the write is queued")
     wire.send(command("DEL", "source"))
-    cluster.advance(1)
     wire.socket.shutdown(SHUT_WR)
-    cluster.settle()
+    wait_until(lambda: connection_of(cluster, wire).is_ending)
 
     cluster.recover()
 
     assert all(reply.startswith(b"-UNAVAILABLE") for reply in read(wire, 2))
-    assert sorted(cluster.names) == ["first", "source"]
+    assert sorted(cluster.names) == ["page", "source"]
 
 
 def test_a_queued_pipeline_of_small_writes_runs_after_its_client_has_half_closed(cluster):
@@ -374,120 +370,22 @@ def test_a_queued_pipeline_of_small_writes_runs_after_its_client_has_half_closed
     assert read(wire, count) == [OK] * count
 
 
-@pytest.mark.parametrize("waits_for", ["turn", "queue"])
-def test_a_large_write_runs_if_its_client_has_closed_at_once(cluster, monkeypatch, waits_for):
-    """Such a client has not timed out: it needs no reply, or has closed only its sending side."""
-
-    async def send_and_close():  # Meanwhile, the gateway reads nothing.
-        wire.send(command("SET", "k", bytes(size)))
-        wire.socket.shutdown(SHUT_WR)
-
-    wire, size = cluster.connect(), 2 * SMALL_INPUT_BYTES
-    if waits_for == "turn":
-        fill_backlog(cluster, monkeypatch)
-        monkeypatch.setattr(connection_of(cluster, wire)._transport, "max_size", SMALL_INPUT_BYTES)
-        cluster.gateway.run(send_and_close())
-        wait_until(lambda: count_waiting(cluster), "the connection waits for a turn")
-    else:
-        cluster.delay(mentions("first"))
-        cluster.wire.send(command("SET", "first", LARGE))
-        cluster.await_delayed()
-        cluster.gateway.run(send_and_close())
-        wait_until(lambda: count_running(cluster) == 2, "the write is queued")
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("size", [1, 30_000, 2 * TURN_BYTES])
+def test_a_write_that_needed_no_wait_for_a_turn_runs_after_a_half_close(cluster, database, size):
+    first, wire = cluster.connect(database), cluster.connect(database)
+    cluster.delay(mentions("first"))
+    first.send(command("SET", "first", 1))
+    cluster.await_delayed()
+    wire.send(command("SET", "k", bytes(size)))
+    wait_until(lambda: count_running(cluster) == 2, "the write is queued")
     cluster.advance(1)
+    wire.socket.shutdown(SHUT_WR)
+    wait_until(lambda: connection_of(cluster, wire).is_ending)
 
     cluster.recover()
 
     assert wire.read() == OK
-
-
-WRITES_OF_K = {
-    "small": [("SET", "k", "old")],
-    "large": [SET],
-    "pipeline": [("SET", "k", bytes(100))] * 400,
-}
-
-
-@pytest.mark.parametrize("database", [0, JOBS])
-@pytest.mark.parametrize("old", WRITES_OF_K)
-@pytest.mark.parametrize("size", [1, SMALL_INPUT_BYTES])
-@pytest.mark.parametrize("first_answered", ["small", "large"])
-def test_no_write_passes_the_write_of_a_client_that_has_closed(
-    cluster, monkeypatch, database, old, size, first_answered
-):
-    """That client may have timed out, and send the later write on its next connection."""
-    monkeypatch.setattr(command_queue, "LEFT_MS", math.inf)
-    delayed = {"small", "large"}
-    wires = [cluster.connect(database) for _ in range(4)]
-    cluster.delay(lambda request: is_write(request) and delayed & set(names_in(request)))
-    writes = [[("SET", "large", LARGE)], [("SET", "small", 1)], WRITES_OF_K[old]]
-    for count, (wire, commands) in enumerate(zip(wires, writes, strict=False), 1):
-        wire.send(encoded(commands))
-        wait_until(lambda count=count: count_running(cluster) == count, "the write is queued")
-        cluster.settle()
-    for wire in wires[:3]:
-        wire.socket.shutdown(SHUT_WR)
-    cluster.settle()
-    wires[3].send(command("SET", "k", bytes(size)))
-    wait_until(lambda: count_running(cluster) == 4, "the later write is queued")
-
-    delayed.remove(first_answered)
-    cluster.advance(5)  # The gateway sends both requests again.
-    cluster.recover()
-
-    assert read(wires[2], len(WRITES_OF_K[old]))[-1] == wires[3].read() == OK
-    assert wires[3].ask("STRLEN", "k") == b":%d\r\n" % size
-
-
-@pytest.mark.parametrize("database", [0, JOBS])
-@pytest.mark.parametrize("sizes", [[SMALL_INPUT_BYTES], [1, SMALL_INPUT_BYTES]])
-@pytest.mark.parametrize("timer_ms", [request_queue.COLLECT_MS, 10**9], ids=["timer", "no timer"])
-def test_no_write_passes_the_request_of_a_client_that_has_closed(
-    cluster, database, sizes, timer_ms, monkeypatch
-):
-    """After a failover, requests in flight can arrive in any order."""
-    monkeypatch.setattr(request_queue, "COLLECT_MS", timer_ms)
-    leaving, *later = (cluster.connect(database) for _ in range(1 + len(sizes)))
-    cluster.delay(lambda request: "b'old'" in repr(request))
-    leaving.send(command("SET", "k", "old"))
-    cluster.await_delayed()
-    leaving.socket.shutdown(SHUT_WR)
-    cluster.settle()
-    for count, (wire, size) in enumerate(zip(later, sizes, strict=True), 2):
-        wire.send(command("SET", "k", bytes(size)))
-        wait_until(lambda count=count: count_running(cluster) >= count or "k" in cluster.names)
-    cluster.advance(1)
-    assert "k" not in cluster.names
-
-    cluster.recover()
-
-    assert [wire.read() for wire in (leaving, *later)] == [OK] * (1 + len(sizes))
-    assert later[0].ask("STRLEN", "k") == b":%d\r\n" % SMALL_INPUT_BYTES
-
-
-@pytest.mark.parametrize("database", [0, JOBS])
-@pytest.mark.parametrize("sizes", [[SMALL_INPUT_BYTES], [SMALL_INPUT_BYTES, 1]])
-def test_no_write_passes_the_write_of_a_client_whose_close_is_unread(cluster, database, sizes):
-    """A busy gateway reads all these commands before it reads the end of the first connection."""
-
-    async def send_all():  # Meanwhile, the gateway reads nothing.
-        leaving.send(command("SET", "k", "old"))
-        leaving.socket.shutdown(SHUT_WR)
-        for wire, size in zip(later, sizes, strict=True):
-            wire.send(command("SET", "k", bytes(size)))
-
-    first, leaving, *later = (cluster.connect(database) for _ in range(2 + len(sizes)))
-    cluster.delay(mentions("first"))
-    first.send(command("SET", "first", 1))
-    cluster.await_delayed()
-    cluster.gateway.run(send_all())
-    wait_until(lambda: count_running(cluster) >= 2 + len(sizes) or "k" in cluster.names)
-    cluster.settle()
-
-    cluster.recover()
-
-    assert [wire.read() for wire in (first, leaving, *later)] == [OK] * (2 + len(sizes))
-    assert first.ask("STRLEN", "k") in [b":%d\r\n" % size for size in sizes]
 
 
 def test_a_closed_connection_keeps_no_transaction_and_no_turn(cluster):
@@ -495,11 +393,11 @@ def test_a_closed_connection_keeps_no_transaction_and_no_turn(cluster):
     others = set(server._connections)
     with cluster.connect() as wire:
         wire.ask_all([("MULTI",), SET])
-        [connection] = set(server._connections) - others
+        [own] = set(server._connections) - others
 
-    wait_until(lambda: not connection.input_bytes, "the transaction is freed")
+    wait_until(lambda: not own.input_bytes, "the transaction is freed")
     cluster.settle()
-    assert connection not in {*server._memory.turns.admitted, *server._memory.turns._received}
+    assert own not in {*server._memory.turns.admitted, *server._memory.turns._received}
 
 
 @pytest.mark.slow

@@ -1,0 +1,156 @@
+"""The order of the writes of different connections, and of the commands behind a failure."""
+
+from socket import SHUT_WR
+
+import pytest
+
+from raftcache.gateway.redis.limits import SMALL_INPUT_BYTES
+from tests.support.lua import needs_lua
+from tests.support.redis_backlog import LARGE, count_running
+from tests.support.redis_cluster import JOBS, OK, is_write, mentions, names_in, read, run, send
+from tests.support.redis_gateway import command
+from tests.support.waiting import wait_until
+
+FAILURES = (b"-UNAVAILABLE", b"-UNCERTAIN")
+PAGE = bytes(200_000)
+"""Two of them do not fit into one batch."""
+REMOVALS = [
+    pytest.param("DEL k", id="small write"),
+    pytest.param("DEL k " + "x" * SMALL_INPUT_BYTES, id="long write"),
+    pytest.param("GETDEL k", id="separate request"),
+    pytest.param("RENAME k other", id="two keys"),
+    pytest.param("DEL k " + " ".join(map(str, range(300))), id="many keys"),
+    pytest.param("DEL k " + " ".join(map(str, range(12_000))), id="chunks", marks=pytest.mark.slow),
+    pytest.param("MULTI; GET other; DEL k; EXEC", id="transaction"),
+    pytest.param("MULTI; " + "DEL k; " * 200 + "EXEC", id="long transaction"),
+    pytest.param("FLUSHDB", id="flush"),
+    pytest.param(
+        """EVAL "redis.call('SET', KEYS[1], 1) return redis.call('DEL', KEYS[1])" 1 k""",
+        id="script",
+        marks=needs_lua,
+    ),
+]
+
+
+def queue_writes(cluster, database, writes):
+    """Send each write on its own connection. The first is in flight, and the others are queued."""
+    cluster.delay(mentions(writes[0][0]))
+    wires = [cluster.connect(database) for _ in writes]
+    for count, (wire, (key, value)) in enumerate(zip(wires, writes, strict=True), 1):
+        wire.send(command("SET", key, value))
+        wait_until(lambda count=count: count_running(cluster) == count, "the write is queued")
+        cluster.settle()
+    return wires
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize("removal", REMOVALS)
+@pytest.mark.parametrize("has_closed", [False, True])
+def test_no_write_passes_a_queued_write_of_its_key(cluster, database, removal, has_closed):
+    later = cluster.connect(database)
+    wires = queue_writes(cluster, database, [("first", PAGE), ("second", PAGE), ("k", PAGE)])
+    if has_closed:
+        wires[-1].socket.shutdown(SHUT_WR)
+    count = send(later, removal)
+    wait_until(lambda: count_running(cluster) > len(wires), "the removal has begun")
+    cluster.settle()
+
+    cluster.recover()
+
+    assert [wire.read() for wire in wires] == [OK] * len(wires)
+    assert not read(later, count)[-1].startswith(b"-")
+    assert "k" not in cluster.names
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+def test_no_write_passes_a_request_that_is_lost(cluster, database):
+    later = cluster.connect(database)
+    cluster.delay(lambda request: "b'old'" in repr(request))
+    earlier = cluster.connect(database)
+    send(earlier, "SET k old")
+    cluster.await_delayed()
+    send(later, "DEL k")
+    wait_until(lambda: count_running(cluster) == 2, "the removal waits")
+    cluster.advance(1)
+
+    cluster.recover()
+
+    assert earlier.read() == OK
+    assert not later.read().startswith(b"-")
+    assert "k" not in cluster.names
+
+
+def test_no_write_passes_the_separate_request_of_a_client_that_has_left(cluster):
+    wires = queue_writes(cluster, 0, [("first", PAGE), ("second", PAGE), ("k", LARGE)])
+    for text in ("GETDEL k", "GETDEL k", "SET k new"):
+        wires.append(cluster.connect())
+        send(wires[-1], text)
+        wait_until(lambda: count_running(cluster) == len(wires), "the write is queued")
+    wires[4].socket.shutdown(SHUT_WR)
+    cluster.settle()
+
+    cluster.recover()
+
+    assert [len(wire.read()) > len(LARGE) for wire in wires[3:]] == [True, False, False]
+    assert cluster.wire.ask("GET", "k") == b"$3\r\nnew\r\n"
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+def test_small_writes_of_other_keys_go_before_a_backlog(cluster, database):
+    writes = [("first", PAGE), ("second", PAGE), ("third", PAGE), ("third", 1), ("small", 1)]
+    wires = queue_writes(cluster, database, writes)
+    cluster.forget_requests()
+
+    cluster.recover()
+
+    assert [wire.read() for wire in wires] == [OK] * len(wires)
+    names = [name for write in cluster.writes for name in names_in(write) if name != "first"]
+    assert list(dict.fromkeys(names)) == ["small", "second", "third"]
+    assert wires[0].ask("GET", "third") == b"$1\r\n1\r\n"
+
+
+def test_separate_requests_do_not_split_the_batches_of_a_busy_key(cluster):
+    wires = queue_writes(cluster, 0, [("first", 1), ("k", 1)])
+    for text in ["GETDEL k", "SET k 1"] * 10:
+        wires.append(cluster.connect())
+        send(wires[-1], text)
+        wait_until(lambda: count_running(cluster) == len(wires), "the write is queued")
+    cluster.forget_requests()
+
+    cluster.recover()
+
+    assert not any(wire.read().startswith(b"-") for wire in wires)
+    assert max(names_in(write).count("k") for write in cluster.writes) == 11
+
+
+def test_a_separate_request_for_other_keys_does_not_wait(cluster):
+    queue_writes(cluster, 0, [("first", PAGE), ("second", PAGE)])
+
+    assert cluster.wire.ask("GETDEL", "other") == b"$-1\r\n"
+
+
+@pytest.mark.parametrize("database", [0, JOBS])
+@pytest.mark.parametrize(
+    "copy",
+    [
+        "COPY source copy",
+        "MULTI; COPY source copy; EXEC",
+        pytest.param("""EVAL "redis.call('SET', KEYS[1], 1)" 1 copy""", marks=needs_lua),
+    ],
+)
+@pytest.mark.parametrize("between", ["", "PING; ", "INFO; SELECT 1; SELECT {}; "])
+def test_nothing_runs_behind_a_write_that_may_have_failed(cluster, database, copy, between):
+    """The cluster answers all other requests, so there is no outage."""
+    wire = cluster.connect(database)
+    run(wire, "SET source 1")
+    cluster.refuse(lambda request: is_write(request) and "/copy'" in repr(request), "x", "unknown")
+    count = send(wire, copy)
+    cluster.await_answered(is_write)
+    first = read(wire, count)[-1]
+    assert first.startswith(FAILURES)
+
+    replies = run(wire, f"{copy}; ECHO 1; CLIENT ID; {between.format(database)}DEL source")
+
+    assert replies[-1].startswith(b"-UNAVAILABLE")
+    assert "source" in cluster.names
+    assert wire.ask("DEL", "source") == b":1\r\n"
