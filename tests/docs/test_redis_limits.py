@@ -83,14 +83,15 @@ ROWS = {
         limits.READ_AHEAD_BYTES,
         limits.DEADLOCK_SECONDS,
     ],
-    "running commands from 16 KiB on": [
-        limits.SMALL_INPUT_BYTES,
+    "running cache commands above 256 KiB": [
+        limits.TURN_BYTES,
         limits.BACKLOG_BYTES_MAX,
         limits.BACKLOG_COMMANDS_MIN,
     ],
     "commands and replies of all connections": [
         limits.CONNECTIONS_BYTES_MAX,
         limits.RESERVE_COMMAND_BYTES_MAX,
+        limits.SMALL_INPUT_BYTES,
         limits.RESERVE_BYTES,
         limits.DEADLOCK_SECONDS,
         limits.SILENT_COMMAND_SECONDS,

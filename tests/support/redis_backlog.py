@@ -3,7 +3,7 @@
 import math
 
 from raftcache.gateway.redis.backend import command_queue
-from raftcache.gateway.redis.connections import connection, input_turns
+from raftcache.gateway.redis.connections import connection, input_turns, total_memory
 from raftcache.gateway.redis.limits import BACKLOG_COMMANDS_MIN, SMALL_INPUT_BYTES
 
 from .redis_cluster import mentions
@@ -43,6 +43,15 @@ def fill_backlog(cluster, monkeypatch, turn_bytes=SMALL_INPUT_BYTES):
     cluster.gateway._loop.call_soon_threadsafe(turns._measure)
     cluster.settle()
     return wires
+
+
+def fill_memory(cluster, monkeypatch):
+    """Let delayed writes exceed the limit of memory, so that jobs need turns too."""
+    wires = fill_backlog(cluster, monkeypatch)
+    monkeypatch.setattr(total_memory, "CONNECTIONS_BYTES_MAX", len(wires) * len(LARGE) // 2)
+    monkeypatch.setattr(total_memory, "RESERVE_BYTES", 0)
+    cluster.gateway._loop.call_soon_threadsafe(server_of(cluster)._memory._check)
+    cluster.settle()
 
 
 def send_and_wait(cluster, wire, data):

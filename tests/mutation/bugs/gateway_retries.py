@@ -78,8 +78,8 @@ GATEWAY_RETRY_BUGS = (
         ),
     ),
     bug(
-        "sends a queued write of a client that has given up",
-        "an unsent write of a client that has left is dropped",
+        "sends a queued pop of a client that has given up",
+        "an unsent pop of a client that has left is dropped",
         in_gateway(
             "backend.command_queue:CommandQueue._drops",
             "context.waits_through_outage",

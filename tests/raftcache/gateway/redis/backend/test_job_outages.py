@@ -50,15 +50,17 @@ def test_commands_of_new_connections_wait_and_other_databases_fail(cluster):
         assert replies[-1].startswith(WAITING[commands]), (commands, replies)
 
 
-def test_commands_wait_behind_a_failure_in_the_database_before(cluster):
+def test_commands_fail_behind_a_failure_in_the_database_before_and_later_ones_wait(cluster):
     cluster.lose_majority()
     send(cluster.wire, f"PING; SELECT {JOBS}; INCR a")
     cluster.pass_deadlines(3)
-    assert cluster.wire.read().startswith(b"-UNAVAILABLE")
+    assert [reply[:4] for reply in read(cluster.wire, 3)] == [b"-UNA", b"+OK\r", b"-UNA"]
+    send(cluster.wire, "INCR a")
+    cluster.pass_deadlines(3)
 
     cluster.recover()
 
-    assert read(cluster.wire, 2) == [OK, b":1\r\n"]
+    assert cluster.wire.read() == b":1\r\n"
 
 
 @pytest.mark.parametrize("session_ends", [False, True])
@@ -74,7 +76,8 @@ def test_a_write_that_was_sent_is_repeated_only_in_its_session(cluster, session_
     cluster.recover()
 
     assert wire.read().startswith(b"-UNCERTAIN" if session_ends else b":2\r\n")
-    assert [wire.read(), wire.ask("GET", "a")] == [b":1\r\n", b"$1\r\n2\r\n"]
+    assert wire.read().startswith(b"-UNAVAILABLE" if session_ends else b":1\r\n")
+    assert wire.ask("GET", "a") == b"$1\r\n2\r\n"
 
 
 @pytest.mark.parametrize("is_behind_a_write", [False, True])

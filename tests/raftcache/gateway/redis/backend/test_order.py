@@ -154,3 +154,16 @@ def test_nothing_runs_behind_a_write_that_may_have_failed(cluster, database, cop
     assert replies[-1].startswith(b"-UNAVAILABLE")
     assert "source" in cluster.names
     assert wire.ask("DEL", "source") == b":1\r\n"
+
+
+def test_a_pipeline_goes_on_behind_a_subscription_after_a_half_close(cluster):
+    async def send_and_close():  # Meanwhile, the gateway reads nothing.
+        send(wire, "SUBSCRIBE news; UNSUBSCRIBE; INCR a")
+        wire.socket.shutdown(SHUT_WR)
+
+    wire = cluster.connect()
+    cluster.gateway.run(send_and_close())
+
+    assert [reply[-4:] for reply in read(wire, 3)] == [b":1\r\n", b":0\r\n", b":1\r\n"]
+    assert wire.is_closed()
+    assert cluster.wire.ask("PUBSUB", "CHANNELS") == b"*0\r\n"

@@ -9,7 +9,6 @@ import pytest
 from raftcache.gateway.redis.scripts.workers import Workers
 from tests.support.lua import needs_lua
 from tests.support.redis_cluster import COMMAND_SECONDS, JOBS, OK, is_write, read, run, send
-from tests.support.redis_gateway import command
 
 WITH_LUA = [needs_lua, pytest.mark.processes]
 PUSH = "RPUSH done 1"
@@ -110,12 +109,14 @@ def test_an_abandoned_script_is_dropped_if_its_preparation_outlasts_the_outage(
     assert staying.ask("LLEN", "done") == b":0\r\n"
 
 
-def test_a_queued_write_is_dropped_if_its_client_has_given_up(cluster):
+def test_a_queued_pop_is_dropped_if_its_client_has_given_up(cluster):
     staying, leaving = cluster.connect(JOBS), cluster.connect(JOBS)
+    staying.ask("RPUSH", "jobs", 1)
     cluster.delay(is_write)
     send(staying, "SET a 1")
     cluster.await_delayed()
-    send(leaving, "SET b 1")
+    send(leaving, "LPOP jobs")
+    cluster.settle()
     cluster.advance(COMMAND_SECONDS / 10)
 
     leaving.socket.shutdown(socket.SHUT_WR)
@@ -123,4 +124,4 @@ def test_a_queued_write_is_dropped_if_its_client_has_given_up(cluster):
     cluster.recover()
 
     assert leaving.read().startswith(b"-UNAVAILABLE")
-    assert [staying.read(), staying.ask("KEYS", "*")] == [OK, command("a")]
+    assert [staying.read(), staying.ask("LLEN", "jobs")] == [OK, b":1\r\n"]

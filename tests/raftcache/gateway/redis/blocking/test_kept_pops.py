@@ -17,7 +17,14 @@ from raftcache.gateway.redis.connections import receipts
 from raftcache.operations import HELD_PREFIX
 from tests.support.fake_node import refusal
 from tests.support.lua import needs_lua
-from tests.support.redis_backlog import LARGE, count_waiting, fill_backlog, send_and_wait
+from tests.support.redis_backlog import (
+    LARGE,
+    count_waiting,
+    fill_backlog,
+    fill_memory,
+    send_and_wait,
+    server_of,
+)
 from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, mentions, read, run, send
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
@@ -222,7 +229,7 @@ def test_a_record_behind_an_older_write_counts(cluster, recorder, resets):
 def test_a_record_counts_while_it_waits_for_a_turn(
     cluster, recorder, monkeypatch, end, is_transaction
 ):
-    fill_backlog(cluster, monkeypatch)
+    fill_memory(cluster, monkeypatch)
     worker, record = take_job(cluster), command("SET", "taken", LARGE)
     transaction = command("MULTI") + record + command("EXEC")
     send_and_wait(cluster, recorder, transaction if is_transaction else record)
@@ -247,7 +254,7 @@ def test_the_queued_commands_show_whether_an_abandoned_transaction_was_a_record(
     cluster, monkeypatch, index, is_record, missing_bytes
 ):
     """The transaction is the first write of its connection."""
-    fill_backlog(cluster, monkeypatch)
+    fill_memory(cluster, monkeypatch)
     worker = take_job(cluster)
     commands = [("MULTI",), ("ZADD", index, 1, "tag"), ("HSET", "taken", "tag", LARGE)]
     data = b"".join(command(*each) for each in [*commands, ("EXEC",)])
@@ -257,13 +264,15 @@ def test_the_queued_commands_show_whether_an_abandoned_transaction_was_a_record(
     give_up(cluster, wire, resets=True)
     cluster.recover()
 
-    assert await_outcome(cluster) == is_record
+    is_requeued = await_outcome(cluster)
+    assert ("taken" in cluster.names) == (missing_bytes == 0)
+    assert is_requeued == (is_record and missing_bytes > 0)
 
 
 def test_a_record_counts_behind_input_that_was_left_unread_before_the_delivery(
     cluster, recorder, monkeypatch
 ):
-    fill_backlog(cluster, monkeypatch)
+    fill_memory(cluster, monkeypatch)
     send_and_wait(cluster, recorder, command("SET", "result", LARGE))
     worker = take_job(cluster)
     send(recorder, "SET taken 1")
@@ -284,6 +293,9 @@ def test_unread_input_of_a_cache_database_holds_back_no_pop(cluster, monkeypatch
 
     worker.close()
 
+    kept_pops = server_of(cluster)._state.waiters.kept_pops
+    wait_until(lambda: not kept_pops._pops, "the acknowledgement is queued behind the backlog")
+    cluster.recover()
     assert not await_outcome(cluster)
 
 
