@@ -5,11 +5,26 @@ the kernel soon give up on that output. So a server first waits until the output
 """
 
 import asyncio
+from collections import deque
 from typing import Final
 
 from raftcache.common.system.tcp_state import has_ended, unsent_in_kernel
 
 SENT_CHECK_SECONDS: Final = 0.1
+JOINED_BYTES_MAX: Final = 128 * 1024
+
+
+def join_small_writes(transport: asyncio.Transport) -> None:
+    """Keep the unsent output in few pieces. Call this after each write.
+
+    Python 3.12 to 3.14 buffer each write as a piece, and add up all pieces at every further write.
+    Only a piece that is not much larger than the next is joined, so that bytes are seldom copied.
+    """
+    pieces = getattr(transport, "_buffer", None)
+    while pieces and type(pieces) is deque and len(pieces) > 1:
+        if len(pieces[-2]) > min(2 * len(pieces[-1]), JOINED_BYTES_MAX - len(pieces[-1])):
+            return
+        pieces[-1] = b"".join((pieces[-2], pieces.pop()))
 
 
 def buffered_output_bytes(transport: asyncio.Transport) -> int:
