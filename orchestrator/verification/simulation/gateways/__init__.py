@@ -6,5 +6,6 @@
 - ``redis_client``, ``cache_clients``, ``job_clients``: the load.
 - ``faults``, ``aims``: what goes wrong, and when.
 - ``observer``, ``job_verdict``: what became of each job, and whether that is allowed.
+- ``order_verdict``: whether the writes of cache clients kept their order.
 - ``gateway_run``: all of this in one run.
 """

@@ -19,6 +19,7 @@ Purpose: TypeAlias = Literal["pop", "move", "read", "record", "lookup", "write",
 """What a pipeline does. A worker takes a job with a ``pop``, a ``move``, or a ``read`` of a
 consumer group. Before it runs a popped job, it may send a ``record`` that stores the job, or a
 ``lookup`` that only reads. A ``write`` is any other write of a worker."""
+Words: TypeAlias = tuple[str | int, ...]
 NEVER = math.inf
 
 
@@ -38,7 +39,7 @@ class Exchange:
     """A pipeline of commands and its replies. Times are in microseconds."""
 
     purpose: Purpose
-    command_count: int
+    commands: tuple[Words, ...]
     socket: "ClientSocket"
     sent_us: int
     arrived_us: float = NEVER
@@ -47,6 +48,7 @@ class Exchange:
     """When the gateway began to read it."""
     last_read_us: float = NEVER
     """When the gateway had read all of it."""
+    first_answered_us: float = NEVER
     answered_us: float = NEVER
     """When the gateway wrote the last reply."""
     output: bytes = b""
@@ -208,8 +210,9 @@ class ClientSocket(asyncio.Transport):
             return
         exchange = self.exchanges[-1]
         assert not exchange.replies, f"a command has one reply: {bytes(data)!r} follows"
+        exchange.first_answered_us = min(exchange.first_answered_us, self._scheduler.now_us)
         exchange.output += data
-        exchange.replies = _parse_all(exchange.output, exchange.command_count)
+        exchange.replies = _parse_all(exchange.output, len(exchange.commands))
         self.unsent_bytes += len(data) if self.is_stalled else 0
         if exchange.replies:
             exchange.answered_us = self._scheduler.now_us
@@ -256,6 +259,12 @@ class ClientSocket(asyncio.Transport):
         """Ignore an option."""
 
     set_write_buffer_limits = setsockopt
+
+
+def exchanges_read_by(process: GatewayProcess) -> list[Exchange]:
+    """Return the pipelines that a process has begun to read."""
+    sockets = [each for each in process.loop.sockets if isinstance(each, ClientSocket)]
+    return [each for socket in sockets for each in socket.exchanges if each.read_us < NEVER]
 
 
 def _parse_all(output: bytes, count: int) -> list[Any]:

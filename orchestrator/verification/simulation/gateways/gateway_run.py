@@ -17,6 +17,7 @@ from .gateway import GatewayProcess, SimulatedGateway
 from .job_clients import MODELS, JobLog, Worker, key_of, produce
 from .job_verdict import JobVerdict
 from .observer import Observer
+from .order_verdict import check_order
 from .redis_client import RedisClient
 from .replacements import replaced
 
@@ -63,7 +64,7 @@ class GatewayRun:
                 route.cuts = route.lag_us = 0
 
     def finish(self) -> None:
-        """Let the workers drain the queues, stop the gateways, and judge the jobs.
+        """Let the workers drain the queues, stop the gateways, and judge the writes and the jobs.
 
         Raises:
             AssertionError: a check failed.
@@ -85,6 +86,8 @@ class GatewayRun:
         )
         failures = [error for loop in loops for error in loop.unretrieved_errors()]
         assert not failures, f"no task of a gateway fails unnoticed: {failures[0]!r}"
+        for process in self._processes():
+            check_order(process, self._cluster.checks.model)
         record = self._cluster.record
         record.counts["jobs"] = len(self._log.jobs)
         errors = JobVerdict(self._log, self._observer, self._processes(), record).errors()

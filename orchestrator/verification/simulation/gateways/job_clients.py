@@ -21,8 +21,8 @@ from typing import Final
 from ...checker.consumer_group import Acknowledgement, DeliveryKind, EntryDelivery, GroupHistory
 from ...checker.redis_jobs import Sent
 from ..profile import Profile
-from .client_socket import NEVER, Exchange, Purpose
-from .redis_client import RedisClient, Words
+from .client_socket import NEVER, Exchange, Purpose, Words
+from .redis_client import RedisClient
 
 RECORDS: Final = "unacked"
 STARTED: Final = "rq:queue:move:intermediate"

@@ -12,7 +12,7 @@ from typing import Final
 from ...checker.consumer_group import check_consumer_group
 from ...checker.redis_jobs import describe_violations
 from ..world.scheduler import Trace
-from .client_socket import NEVER, ClientSocket, ErrorReply, Exchange, outcome_of
+from .client_socket import NEVER, ErrorReply, Exchange, exchanges_read_by, outcome_of
 from .gateway import GatewayProcess
 from .job_clients import RECORDS, STARTED, Job, JobLog, name_in
 from .observer import KEEP_US, HeldPop, Observer
@@ -84,8 +84,7 @@ class JobVerdict:
             self._record.message(f"{job.name}: {line}".replace(f" {NEVER}", " never"))
 
     def _read_sockets(self, process: GatewayProcess) -> None:
-        sockets = [each for each in process.loop.sockets if isinstance(each, ClientSocket)]
-        read = [each for socket in sockets for each in socket.exchanges if each.read_us < NEVER]
+        read = exchanges_read_by(process)
         writes = [each for each in read if each.purpose in {"record", "lookup", "write", "enqueue"}]
         self._writes[process] = sorted(writes, key=lambda write: write.read_us)
         for pop in read:

@@ -2,15 +2,14 @@
 
 import asyncio
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftcache.gateway.redis.resp.replies import encode
 
-from .client_socket import ClientSocket, ErrorReply, Exchange, Purpose
+from .client_socket import ClientSocket, ErrorReply, Exchange, Purpose, Words
 from .event_loop import SimulatedLoop
 from .gateway import SimulatedGateway
 
-Words: TypeAlias = tuple[str | int, ...]
 DEADLINE_US: Final = 4_000_000
 """The time that a gateway gives each request of a command."""
 NEAR_DEADLINE_US: Final = DEADLINE_US - 300_000
@@ -27,7 +26,7 @@ class RedisClient:
         self.gateway = gateway
         self._loop = loop
         self._database = database
-        self._timeout_seconds = timeout_seconds
+        self.timeout_seconds = timeout_seconds
         self._socket: ClientSocket | None = None
         self._changed = asyncio.Event()
 
@@ -44,7 +43,7 @@ class RedisClient:
     async def send_on(self, socket: ClientSocket, purpose: Purpose, *commands: Words) -> Exchange:
         """Like :meth:`send`, but send nothing if this connection has ended."""
         cluster = self.gateway.cluster
-        exchange = Exchange(purpose, len(commands), socket, cluster.scheduler.now_us)
+        exchange = Exchange(purpose, commands, socket, cluster.scheduler.now_us)
         if not socket.is_open:
             return exchange
         data = b"".join(encode([str(word).encode() for word in words], 2) for words in commands)
@@ -52,7 +51,7 @@ class RedisClient:
         if purpose not in {"pop", "move", "read"}:
             cluster.scheduler.after(NEAR_DEADLINE_US, lambda: self._near_deadline(exchange))
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._timeout_seconds):
+            async with asyncio.timeout(self.timeout_seconds):
                 while socket.is_open and not exchange.is_received:
                     self._changed.clear()
                     await self._changed.wait()

@@ -16,6 +16,7 @@ SEEDS = range(1, 61)
 POPS = "blocking.unacknowledged:UnacknowledgedPops"
 AT_RECORDS = {"workers": ["record"] * 3, "aims": ["record.before_send"], "point_passes": 2}
 BRIEF = {"faulty_ms": 2_000}
+CACHES = {"workers": [], "gateways": 1, "cache_clients": 16}
 
 
 def first_failure(planted, options, expected):
@@ -34,7 +35,25 @@ def failing_at_the_start(code):
     return edit("server:RedisServer.start", old, f"{old}\n{code}")
 
 
+LONG_OUTAGES = {
+    **CACHES,
+    "faults": ["outage"],
+    "faulty_ms": 30_000,
+    "think_us": [1_000_000, 2_000_000],
+    "fault_pause_us": [5_000_000, 9_000_000],
+}
+GOES_ON = edit("execution.pipeline:Pipeline._count", "self.is_failing = True", "pass")
 CASES = {
+    "no write passes an earlier write": (
+        edit(
+            "backend.command_queue:CommandQueue._let_pass",
+            "_overlap(names_of(entry), passed)",
+            "False",
+        ),
+        {**CACHES, **BRIEF, "think_us": [0, 100_000], "small_input_bytes": 128, "disk_us": [20_000] * 2},
+    ),
+    "commands behind a timeout fail": (GOES_ON, LONG_OUTAGES),
+    "no DEL runs behind a copy": (GOES_ON, LONG_OUTAGES),
     "a job was lost": (
         bug_named("refuses a worker's write on a full disk"),
         {**AT_RECORDS, "aim_effects": ["fill_all_disks"]},
