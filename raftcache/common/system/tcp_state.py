@@ -7,6 +7,7 @@ import socket
 import struct
 import sys
 import termios
+from asyncio.trsock import TransportSocket
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -56,6 +57,15 @@ def unsent_in_kernel(connection: socket.socket) -> int:
     if info.state == _MACOS_CLOSED:  # The buffer is gone, so nothing is known to have been sent.
         return sys.maxsize
     return max(0, info.buffered - min(info.congestion_window, info.send_window))
+
+
+def unread_in_kernel(connection: object) -> int:
+    """Return how much input of an asyncio socket is unread; zero if no kernel tells that."""
+    if isinstance(connection, TransportSocket):
+        with suppress(OSError, ValueError):  # It may be closed.
+            count = fcntl.ioctl(connection, termios.FIONREAD, bytes(4))
+            return int.from_bytes(count, sys.byteorder)
+    return 0
 
 
 def has_ended(connection: socket.socket) -> bool:

@@ -117,11 +117,12 @@ class Parser:
         self._chunks: deque[bytes | bytearray] = deque()
         """What was received after ``_data``."""
         self._chunk_bytes = 0
-        self._arguments: list[bytes] | None = []
+        self.arguments: list[bytes] | None = []
         """The arguments of the current command; None if it was refused."""
         self._missing = 0
         """How many arguments the current command lacks."""
-        self._size = 0
+        self.size = 0
+        """The size of the command that is being received, as far as it is announced."""
         self._length = -1
         """The length of the current argument, or its remaining bytes if it was refused."""
         self.refusal = ""
@@ -142,9 +143,9 @@ class Parser:
     def buffered_bytes(self) -> int:
         """The memory of the input that was not yet returned."""
         ready = self._ready_bytes if self.ready else 0
-        size = len(self._data) + self._chunk_bytes + self._size + ready
-        if self._length > 0 and self._arguments is not None:
-            # `_size` includes the announced length of the argument that is still in the chunks.
+        size = len(self._data) + self._chunk_bytes + self.size + ready
+        if self._length > 0 and self.arguments is not None:
+            # `size` includes the announced length of the argument that is still in the chunks.
             return size - self._length
         return size
 
@@ -152,16 +153,6 @@ class Parser:
     def missing_bytes(self) -> int:
         """How much is missing of the argument that is being received; 0 if there is none."""
         return max(0, self._length - self._chunk_bytes - len(self._data) + self._position)
-
-    @property
-    def command_bytes(self) -> int:
-        """The size of the command that is being received, as far as it is announced."""
-        return self._size
-
-    @property
-    def first_arguments(self) -> list[bytes]:
-        """The complete arguments of the command that is being received."""
-        return self._arguments or []
 
     @property
     def has_input(self) -> bool:
@@ -246,7 +237,7 @@ class Parser:
     def _extend(self) -> bool:
         """Drop the parsed input, and load the next chunks; return False if more must arrive."""
         parts: list[bytes | bytearray] = [self._data[self._position :]]
-        is_awaited = self._length >= 0 and self._arguments is not None
+        is_awaited = self._length >= 0 and self.arguments is not None
         wanted = self._length + 2 - len(parts[0]) if is_awaited else 1
         if wanted <= self._chunk_bytes:
             while wanted > 0:
@@ -265,7 +256,7 @@ class Parser:
             if count is None or count <= 0:
                 return None if count is None else []
             self._missing = count
-            self._arguments = []
+            self.arguments = []
             if count > COMMAND_ARGUMENTS_MAX:
                 raise self._refusal("the command", COMMAND_ARGUMENTS_MAX, "arguments")
             self._add(count * ARGUMENT_OVERHEAD_BYTES)
@@ -274,10 +265,10 @@ class Parser:
                 return None
             self._missing = self._missing - 1
             self._length = -1
-        command = self._arguments or []
-        self._arguments = []
-        self.parsed_bytes += self._size
-        self._size = 0
+        command = self.arguments or []
+        self.arguments = []
+        self.parsed_bytes += self.size
+        self.size = 0
         return command
 
     def _take_arguments(self) -> bool:
@@ -287,10 +278,10 @@ class Parser:
         """
         data = self._data
         position = self._position
-        arguments = self._arguments
+        arguments = self.arguments
         if arguments is None or self._length >= 0:
             return False
-        size = self._size
+        size = self.size
         argument_bytes, command_bytes, _ = self.limits
         missing = self._missing
         while missing and (header := _BULK_HEADER.match(data, position)):
@@ -306,7 +297,7 @@ class Parser:
             size = size + length
             missing = missing - 1
         self._position = position
-        self._size = size
+        self.size = size
         self._missing = missing
         return not missing
 
@@ -318,7 +309,7 @@ class Parser:
         if length is None:
             return False
         self._length = length
-        if self._arguments is not None:
+        if self.arguments is not None:
             if length > self.limits.argument_bytes:
                 unit = "bytes" + self.limits.argument_setting
                 raise self._refusal("an argument", self.limits.argument_bytes, unit)
@@ -329,26 +320,26 @@ class Parser:
         data = self._data
         end = self._position + self._length
         if end + 2 > len(data):
-            if self._arguments is None:
+            if self.arguments is None:
                 self._position = min(end, len(data))
                 self._length = end - self._position
             return False
         if data[end : end + 2] != b"\r\n":
             raise ProtocolError("a bulk string is longer than its header says")
-        if self._arguments is not None:
-            self._arguments.append(data[self._position : end])
+        if self.arguments is not None:
+            self.arguments.append(data[self._position : end])
         self._position = end + 2
         return True
 
     def _add(self, size: int) -> None:
-        self._size += size
-        if self._size > self.limits.command_bytes:
+        self.size += size
+        if self.size > self.limits.command_bytes:
             raise self._refusal("the command", self.limits.command_bytes)
 
     def _refusal(self, what: str, limit: int, unit: str = "bytes") -> ReplyError:
-        self.refused_name = self._arguments[0][:_SHORT_BYTES] if self._arguments else b""
-        self._arguments = None
-        self._size = 0
+        self.refused_name = self.arguments[0][:_SHORT_BYTES] if self.arguments else b""
+        self.arguments = None
+        self.size = 0
         return ReplyError(f"ERR {what} is too large: the limit is {limit} {unit}; nothing was done")
 
     def _header(self, name: str, low: int, high: int) -> int | None:

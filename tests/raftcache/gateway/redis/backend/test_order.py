@@ -1,9 +1,12 @@
 """The order of the writes of different connections, and of the commands behind a failure."""
 
+import math
 from socket import SHUT_WR
 
 import pytest
 
+from raftcache.gateway.redis.backend import batches
+from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.limits import SMALL_INPUT_BYTES
 from tests.support.lua import needs_lua
 from tests.support.redis_backlog import LARGE, count_running
@@ -110,11 +113,7 @@ def test_small_writes_of_other_keys_go_before_a_backlog(cluster, database):
 
 
 def test_separate_requests_do_not_split_the_batches_of_a_busy_key(cluster):
-    wires = queue_writes(cluster, 0, [("first", 1), ("k", 1)])
-    for text in ["GETDEL k", "SET k 1"] * 10:
-        wires.append(cluster.connect())
-        send(wires[-1], text)
-        wait_until(lambda: count_running(cluster) == len(wires), "the write is queued")
+    wires = queue_commands(cluster, ["SET k 1", *["GETDEL k", "SET k 1"] * 10])
     cluster.forget_requests()
 
     cluster.recover()
@@ -167,3 +166,67 @@ def test_a_pipeline_goes_on_behind_a_subscription_after_a_half_close(cluster):
     assert [reply[-4:] for reply in read(wire, 3)] == [b":1\r\n", b":0\r\n", b":1\r\n"]
     assert wire.is_closed()
     assert cluster.wire.ask("PUBSUB", "CHANNELS") == b"*0\r\n"
+
+
+def queue_commands(cluster, texts):
+    """Queue each command on its own connection, behind a write that is in flight."""
+    wires = queue_writes(cluster, 0, [("first", 1)])
+    for text in texts:
+        wires.append(cluster.connect())
+        send(wires[-1], text)
+        wait_until(lambda: count_running(cluster) == len(wires), "the write is queued")
+        cluster.settle()
+    return wires[1:]
+
+
+def test_a_separate_request_stays_behind_a_write_that_a_full_batch_leaves_out(cluster, monkeypatch):
+    monkeypatch.setattr(batches, "MEMBERS_MAX", 3)
+    wires = queue_commands(cluster, ["SADD a 1 2 3", "SADD b 1 2 3", "SET k old", "GETDEL k"])
+
+    cluster.recover()
+
+    assert wires[-1].read() == b"$3\r\nold\r\n"
+
+
+def test_no_write_passes_the_separate_request_of_a_client_that_left_at_once(cluster, monkeypatch):
+    monkeypatch.setattr(connection, "HALF_CLOSE_SECONDS", math.inf)
+    wires = queue_commands(cluster, ["SET k old", "GETDEL k", "SET k new"])
+    wires[1].socket.shutdown(SHUT_WR)
+    cluster.settle()
+
+    cluster.recover()
+
+    assert [wire.read() for wire in wires] == [OK, b"$3\r\nold\r\n", OK]
+
+
+def test_separate_requests_of_clients_that_have_left_hold_up_no_other_key(cluster):
+    wires = queue_commands(cluster, ["SET k 1", *["GETDEL k"] * 5, "SET other 1"])
+    for wire in wires[1:-1]:
+        wire.socket.shutdown(SHUT_WR)
+    cluster.settle()
+
+    cluster.recover()
+
+    assert wires[-1].read() == OK
+    assert ["k", "other"] in map(names_in, cluster.writes)
+
+
+@pytest.mark.parametrize("is_read", [True, False], ids=["half received", "in the kernel"])
+def test_commands_that_are_not_read_yet_fail_behind_a_failure(cluster, monkeypatch, is_read):
+    monkeypatch.setattr(connection, "READ_AHEAD_BYTES", math.inf if is_read else 0)
+    wire = cluster.connect()
+    run(wire, "SET source 1")
+    cluster.delay(mentions("copy"))
+    send(wire, "SET copy 1")
+    cluster.await_delayed()
+    between, removal = command("SET", "other", bytes(1_000)), command("DEL", "source")
+    wire.send(between[:100] if is_read else between)
+    cluster.settle()
+    wire.send(b"" if is_read else removal)
+
+    assert cluster.advance_until_reply(wire).startswith(FAILURES)
+    wire.send(between[100:] + removal if is_read else b"")
+
+    assert all(reply.startswith(b"-UNAVAILABLE") for reply in read(wire, 2))
+    cluster.recover()
+    assert wire.ask("DEL", "source") == b":1\r\n"

@@ -408,3 +408,28 @@ def test_many_callers_with_large_values_get_no_error(gateway):
 
     with ThreadPoolExecutor(300) as pool:
         assert set(pool.map(write, range(300))) == {OK}
+
+
+def test_an_earlier_wait_for_a_turn_does_not_drop_small_writes(cluster, monkeypatch):
+    fill_backlog(cluster, monkeypatch)
+    wire = send_and_wait(cluster, cluster.connect(), command(*SET))
+    cluster.recover()
+    assert wire.read() == OK
+    wait_until(lambda: not count_running(cluster), "the backlog has ended")
+    cluster.delay(mentions("first"))
+    cluster.wire.send(command("SET", "first", 1))
+    wait_until(lambda: count_running(cluster) == 1, "the write runs")
+    wire.send(encoded(("SET", number, bytes(1_000)) for number in range(20)))
+    wire.socket.shutdown(SHUT_WR)
+    wait_until(lambda: connection_of(cluster, wire).is_ending)
+
+    cluster.recover()
+
+    assert read(wire, 20) == [OK] * 20
+
+
+@needs_lua
+def test_a_script_that_shows_a_library_waits_for_no_turn(cluster, monkeypatch):
+    fill_backlog(cluster, monkeypatch)
+
+    assert cluster.wire.ask("EVAL", "return 1", 1, "huey.redis.shop", LARGE) == b":1\r\n"
