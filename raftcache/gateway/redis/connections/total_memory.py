@@ -171,7 +171,8 @@ class TotalMemory:
 
 
 def _running_bytes(connections: Collection[Connection]) -> int:
-    return sum(connection.running_bytes for connection in connections if connection.running)
+    """Return the memory that commands will free. A blocked command (``on_end``) may never end."""
+    return sum(each.running_bytes for each in connections if each.running and each.on_end is None)
 
 
 def _beyond(limit: int) -> str:

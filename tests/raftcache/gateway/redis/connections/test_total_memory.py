@@ -199,3 +199,15 @@ def test_the_running_commands_of_clients_that_have_left_still_count(cluster, is_
 
     cluster.recover()
     assert wire.read() == OK
+
+
+def test_blocked_pops_do_not_keep_large_input_from_being_completed(cluster):
+    """They run, but they may never end and free their memory."""
+    for count in range(1, 5):
+        cluster.connect().send(command("BLPOP", *[bytes(1_000)] * 150, 0))
+        wait_until(lambda count=count: count_running(cluster) == count, "the pop blocks")
+    start, end, _ = HALVES["command"]
+
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(cluster.wire.send, start + end)
+        assert cluster.wire.read() == OK
