@@ -11,6 +11,7 @@ import redis
 from orchestrator.admin.remote.discovery import reasons
 from raftcache import AsyncClient, Client
 from raftcache.client import RequestError
+from raftcache.client.connections.shared import wrong_ports
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -50,6 +51,13 @@ def write_with_asyncio(endpoint: str) -> None:
             await client.set("k", "v")
 
     asyncio.run(main())
+
+
+def test_the_port_for_events_is_identified_even_if_it_closes_before_its_greeting(ports) -> None:
+    """Whether it greets first is a race, so many attempts are needed to meet both cases."""
+    found = {wrong_ports.identify(f"tcp://{ports['events']}") for _ in range(50)}
+
+    assert [EXPLANATIONS["events"] in str(each) for each in found] == [True]
 
 
 @pytest.mark.parametrize("call", [write, write_with_asyncio])

@@ -1,6 +1,5 @@
 """Identifies the service behind an endpoint whose handshake fails, for the error message."""
 
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -13,8 +12,8 @@ _VALID_MS: Final = 10_000
 """How long the result of probing an endpoint is cached."""
 _ANSWER_S: Final = 2.0
 _PING: Final = b"PING\r\n\r\n"
-"""A probe that Redis answers, and that an HTTP server refuses. ZeroMQ sends its greeting in any
-case."""
+"""A probe that Redis answers, and that an HTTP server refuses. ZeroMQ sends its greeting, unless
+it has closed the connection first, as a port that checks its clients may do."""
 _GREETING: Final = b"\xff\0\0\0\0\0\0\0\1\x7f\3\0NULL".ljust(64, b"\0")
 """The ZMTP 3.0 greeting. The peer replies with its own greeting, followed by its socket type."""
 _EVENTS_SOCKET: Final = b"Socket-Type\0\0\0\4XPUB"
@@ -41,13 +40,15 @@ def explanation(address: str | None) -> str | None:
 def identify(address: str) -> str | None:
     """Return what to tell the user if this is a port for HTTP, Redis or events."""
     answer = _exchange(address, _PING, len(b"HTTP/"))
+    if answer is None:
+        return None
     if answer.startswith(b"HTTP/"):
         return f"this is an HTTP port: {CLIENT_PORT_ADVICE}"
     if answer.startswith((b"+", b"-")):
         return f"this is a Redis port: {CLIENT_PORT_ADVICE}"
-    if answer.startswith(_GREETING[:1]):
+    if not answer or answer.startswith(_GREETING[:1]):
         size = len(_GREETING) + len(b"\4\0\5READY\x0b") + len(_EVENTS_SOCKET)
-        if _exchange(address, _GREETING, size).endswith(_EVENTS_SOCKET):
+        if (_exchange(address, _GREETING, size) or b"").endswith(_EVENTS_SOCKET):
             return f"this is a node's port for events: {CLIENT_PORT_ADVICE}"
     return None
 
@@ -57,15 +58,22 @@ def _remember(address: str) -> None:
         _found[address] = now_ms(), found
 
 
-def _exchange(address: str, request: bytes, size: int) -> bytes:
-    """Send a request over a new connection; return at most ``size`` bytes of the answer."""
+def _exchange(address: str, request: bytes, size: int) -> bytes | None:
+    """Send a request over a new connection; return at most ``size`` bytes of the answer.
+
+    Return None if the other side has neither answered nor closed the connection in time.
+    """
     host, _, port = address.removeprefix("tcp://").rpartition(":")
     family = original("socket", "AF_INET6" if ":" in host else "AF_INET")
     answer = b""
-    with suppress(OSError), original("socket", "socket")(family) as connection:
-        connection.settimeout(_ANSWER_S)
-        connection.connect((host.strip("[]"), int(port)))
-        connection.sendall(request)
-        while len(answer) < size and (received := connection.recv(size - len(answer))):
-            answer += received
+    try:
+        with original("socket", "socket")(family) as connection:
+            connection.settimeout(_ANSWER_S)
+            connection.connect((host.strip("[]"), int(port)))
+            connection.sendall(request)
+            while len(answer) < size and (received := connection.recv(size - len(answer))):
+                answer += received
+    except OSError as error:
+        if isinstance(error, TimeoutError) and not answer:
+            return None
     return answer
