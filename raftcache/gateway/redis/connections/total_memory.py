@@ -70,7 +70,7 @@ class TotalMemory:
     def on_closed(self, connection: Connection) -> None:
         """Go on counting the running commands of a connection that was closed."""
         self._unread.pop(connection, None)
-        if connection.running and connection.running_bytes >= SMALL_INPUT_BYTES:
+        if _runs_large_command(connection):
             self._closed.add(connection)
         else:
             self.turns.forget(connection)
@@ -171,8 +171,12 @@ class TotalMemory:
 
 
 def _running_bytes(connections: Collection[Connection]) -> int:
-    """Return the memory that commands will free. A blocked command (``on_end``) may never end."""
-    return sum(each.running_bytes for each in connections if each.running and each.on_end is None)
+    """Return the memory of large commands. Small ones may be blocked pops, which never free it."""
+    return sum(each.running_bytes for each in connections if _runs_large_command(each))
+
+
+def _runs_large_command(connection: Connection) -> bool:
+    return bool(connection.running) and connection.running_bytes >= SMALL_INPUT_BYTES
 
 
 def _beyond(limit: int) -> str:

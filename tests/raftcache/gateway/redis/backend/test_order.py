@@ -230,3 +230,15 @@ def test_commands_that_are_not_read_yet_fail_behind_a_failure(cluster, monkeypat
     assert all(reply.startswith(b"-UNAVAILABLE") for reply in read(wire, 2))
     cluster.recover()
     assert wire.ask("DEL", "source") == b":1\r\n"
+
+
+def test_commands_stop_failing_when_the_kernel_has_no_more_input(cluster, monkeypatch):
+    """With TLS, the kernel counts more bytes than the commands have."""
+    counts = [10_000]
+    monkeypatch.setattr(connection, "unread_in_kernel", lambda _: counts.pop() if counts else 0)
+    cluster.refuse(is_write, "x", "unknown")
+    assert cluster.wire.ask("SET", "a", 1).startswith(FAILURES)
+
+    cluster.recover()
+
+    assert cluster.wire.ask("SET", "a", 1) == OK

@@ -353,6 +353,22 @@ def test_a_write_that_has_waited_for_a_turn_is_dropped_from_the_queue(cluster, m
     assert sorted(cluster.names) == ["page", "source"]
 
 
+def test_a_lone_exec_is_refused_if_its_client_has_left_while_it_waited(cluster, monkeypatch):
+    fill_backlog(cluster, monkeypatch)
+    wire = cluster.connect()
+    wire.ask("MULTI")
+    while not count_waiting(cluster):
+        assert wire.ask("SET", "k", bytes(1_000)) == b"+QUEUED\r\n"
+        cluster.settle()
+    wire.send(command("EXEC"))
+    wire.socket.shutdown(SHUT_WR)
+
+    cluster.recover()
+
+    assert wire.read().startswith(b"-ERR the command was not executed")
+    assert "k" not in cluster.names
+
+
 def test_a_queued_pipeline_of_small_writes_runs_after_its_client_has_half_closed(cluster):
     """That is how `nc` loads a file."""
     cluster.delay(mentions("first"))

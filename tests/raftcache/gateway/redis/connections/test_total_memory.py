@@ -203,8 +203,8 @@ def test_the_running_commands_of_clients_that_have_left_still_count(cluster, is_
 
 def test_blocked_pops_do_not_keep_large_input_from_being_completed(cluster):
     """They run, but they may never end and free their memory."""
-    for count in range(1, 5):
-        cluster.connect().send(command("BLPOP", *[bytes(1_000)] * 150, 0))
+    for count in range(1, 46):
+        cluster.connect().send(command("BLPOP", *[bytes(1_000)] * 13, 0))
         wait_until(lambda count=count: count_running(cluster) == count, "the pop blocks")
     start, end, _ = HALVES["command"]
 
