@@ -126,15 +126,19 @@ class UnansweredWrites:
             self._report_dropped()
 
     def on_closed(self) -> None:
-        """Note that no further command begins. The running commands may still succeed."""
+        """Note that no further command begins.
+
+        The running commands may still succeed. But in a stop, they count as dropped, because their
+        worker gets no reply, and can't ask again.
+        """
         if not self._is_closed and self._has_queued_writes:
             # A record may be the first write of its connection, so the client may be unknown.
             job_writes = self._client.gateway.backend.job_writes
             job_writes.note_workers((self._caller,), first_queued_operations(self._client))
             self._report_dropped()
         self._is_closed = True
-        if not self._pipeline.is_waiting:
-            self.on_failed()  # The commands that are left will never run.
+        if not self._pipeline.is_waiting or self._kept_pops.is_stopping:
+            self.on_failed()
             self._kept_pops.writers.discard(self)
 
     @property

@@ -556,6 +556,25 @@ def test_a_stop_requeues_a_job_whose_worker_may_wait_for_a_reply(cluster, is_wor
     assert "jobs" in cluster.names
 
 
+def test_a_stop_requeues_a_job_whose_worker_has_lost_its_connection_during_a_read(cluster):
+    """The read succeeds afterwards, but its reply reaches nobody."""
+    worker = take_job(cluster)
+    cluster.delay(mentions("revoked"))
+    send(worker, "HMGET revoked a")
+    cluster.await_delayed()
+    server = server_of(cluster)
+    cluster.gateway.begin_stop()
+    wait_until(lambda: cluster.advance(1) or server.unacknowledged.kept.is_stopping)
+
+    reset_on_close(worker.socket)
+    worker.close()
+    wait_until(lambda: not server._connections, "the gateway has noticed the reset")
+    cluster.recover()
+    cluster.gateway.stop()
+
+    assert "jobs" in cluster.names
+
+
 def test_a_pop_waits_for_a_read(cluster):
     worker = take_job(cluster)
     cluster.delay(mentions("revoked"))
