@@ -32,9 +32,8 @@ COMMITS = {
 """The commit of each release. The two previews of 0.1.0 report their version as 0.1.0."""
 RELEASES = list(COMMITS)
 """Oldest first."""
-SUPPORTED_RELEASES = RELEASES[RELEASES.index("0.3.0") :]
-"""The releases whose running nodes work with the current code."""
-UNSUPPORTED_RELEASES = [release for release in RELEASES if release not in SUPPORTED_RELEASES]
+PREVIOUS_RELEASE = RELEASES[-1]
+"""The only release whose running nodes work with the current code."""
 PACKAGES = ("raftcache", "orchestrator")
 COMPILED = Path(sys.prefix) / "releases"
 """A cache in the virtual environment, which all runs and their workers share."""

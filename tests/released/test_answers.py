@@ -11,11 +11,11 @@ import pytest
 
 from tests.support.waiting import BOUND_S
 
-from .releases import RELEASES, recorded
+from .releases import recorded, releases_with
 from .shapes import differences, is_shared, merged, shape_of
 from .situations import READ_ONLY, SITUATIONS, ask, commands_of, write_files
 
-RECORDED = {release: recorded(release, "answers.json") for release in RELEASES}
+RECORDED = {release: recorded(release, "answers.json") for release in releases_with("answers.json")}
 ERROR_KEYS = {"schema", "verb", "ok", "error", "message", "hint", "exit_code"}
 FAILOVER = {
     "leader": "null | text",
@@ -85,7 +85,7 @@ def differences_in(situation):
     """
     found = {}
     deadline = time.monotonic() + BOUND_S
-    remaining = {release: list(RECORDED[release][situation]) for release in RELEASES}
+    remaining = {release: list(RECORDED[release][situation]) for release in RECORDED}
     for command in commands_of(situation):
         expected = {
             release: lines.pop(0)

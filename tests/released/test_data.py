@@ -37,7 +37,7 @@ from .stored_data import (
     describe_items,
 )
 
-WITH_QUEUE = releases_with("redis.json")
+WITH_QUEUE = RELEASES[RELEASES.index("0.1.0") :]
 WITH_DELAYS = RELEASES[RELEASES.index("0.2.0") :]
 """Their exports also leave out the attempt of a job that is claimed."""
 

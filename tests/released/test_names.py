@@ -4,29 +4,25 @@ import json
 
 import pytest
 
-from raftcache import errors
-from raftcache.client import Session
-
 from .commands import help_page, lacks
 from .metrics import describe_metrics
 from .python_names import describe_public_names, differences, lost_since
-from .releases import RELEASES, recorded
+from .releases import recorded, releases_with
 
-RECORDED = {release: recorded(release, "names.json") for release in RELEASES}
+RECORDED = {release: recorded(release, "names.json") for release in releases_with("names.json")}
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", RECORDED)
 def test_public_names_are_called_as_before(release):
     assert lost_since(RECORDED[release]["python"]) == []
 
 
-def test_recorded_names_are_checked_although_they_are_internal(monkeypatch):
-    monkeypatch.delattr(Session, "track")
-    monkeypatch.delattr(errors, "DiskFailed")
+def test_a_lost_name_or_member_is_detected():
+    session = {"call": None, "catch_as": [], "members": {"id": None, "lost": None}}
 
-    assert lost_since(RECORDED["0.8.0"]["python"]) == [
-        "raftcache.client.Session.track is gone",
-        "raftcache.errors.DiskFailed is gone",
+    assert lost_since({"raftcache.client.Session": session, "raftcache.errors.Lost": None}) == [
+        "raftcache.client.Session.lost is gone",
+        "raftcache.errors.Lost is gone",
     ]
 
 
@@ -47,7 +43,7 @@ def test_metrics_keep_their_names_types_and_labels():
 
     assert now["raftcache_jobs"] == {"type": "gauge", "labels": ["node", "state"]}
     for release, names in RECORDED.items():
-        was = names.get("metrics", {})  # Recordings up to 0.8.0 have no metrics.
+        was = names["metrics"]
         assert {name: now.get(name) for name in was} == was, release
 
 

@@ -11,7 +11,9 @@ from bin.references.inspection import find
 from raftcache.client import Codec
 
 from .pickles import content_of, instance_of, public_objects, unpickled
-from .releases import HERE, RELEASES, recorded
+from .releases import HERE, recorded, releases_with
+
+RELEASES = releases_with("pickles.json")
 
 
 @pytest.mark.parametrize("release", RELEASES)

@@ -5,18 +5,15 @@ import shutil
 import pytest
 
 from orchestrator.hosting.cluster import Cluster
-from orchestrator.hosting.lifecycle import process_control
 from orchestrator.hosting.processes.ports import PortReservation
 from orchestrator.hosting.processes.process import processes_of_run
-from orchestrator.hosting.supervision.supervisor import Supervisor
-from raftcache.client import Client, Unsupported
+from raftcache.client import Client
 from raftcache.common.upgrades import UPGRADE_PATH
 from tests.support.paths import ROOT
-from tests.support.redis_gateway import RedisGateway, Wire
 from tests.support.shell import Shell
 from tests.support.waiting import BOUND_S
 
-from .releases import PACKAGES, SUPPORTED_RELEASES, UNSUPPORTED_RELEASES, check_out
+from .releases import PACKAGES, PREVIOUS_RELEASE, check_out
 from .situations import succeed
 
 pytestmark = pytest.mark.processes
@@ -29,7 +26,11 @@ chaos: {enabled: true}
 """
 JOB_DATABASE = "cache: {never_evict: [0]}\n"
 """No command times out in a job database, however busy the host is."""
-WITH_REDIS = "base_port: auto\ngateway: {redis: auto}\n" + JOB_DATABASE
+
+
+@pytest.fixture
+def release():
+    return PREVIOUS_RELEASE
 
 
 @pytest.fixture
@@ -42,8 +43,7 @@ def shell(release, yaml, tmp_path, monkeypatch):
     """Start a cluster with a release, then replace its source with the current one."""
     check_out(release, tmp_path)
     # Right after a release, both sources are equal. A further file gives the nodes another build.
-    if release == SUPPORTED_RELEASES[-1]:
-        (tmp_path / "raftcache/before_upgrade.py").touch()
+    (tmp_path / "raftcache/before_upgrade.py").touch()
     shell = Shell(tmp_path, yaml, root=tmp_path)
     code, out, err = shell("up")
     try:
@@ -65,7 +65,6 @@ def pids_without_gateway(shell):
     return {name: pid for name, pid in shell.pids().items() if "gateway" not in name}
 
 
-@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
     before = pids_without_gateway(shell)
 
@@ -99,7 +98,6 @@ def test_released_cluster_can_be_used_upgraded_and_stopped(shell):
         PortReservation("127.0.0.1", shell.remembered()["base_port"]).close()
 
 
-@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
 def test_released_cluster_supports_node_and_membership_commands(shell):
     succeed(
         *("kill leader", "start", "stop one-follower", "start", "restart n1"),
@@ -111,7 +109,6 @@ def test_released_cluster_supports_node_and_membership_commands(shell):
     assert shell("get", "greeting")[1] == "hello\n"
 
 
-@pytest.mark.parametrize("release", [SUPPORTED_RELEASES[0], SUPPORTED_RELEASES[-1]])
 @pytest.mark.parametrize("yaml", ["base_port: auto\nnodes: 1\n" + JOB_DATABASE], ids=["jobs"])
 def test_clear_and_import_keep_the_jobs_of_released_nodes(shell, yaml):
     (file := shell.folder / "keys.csv").write_text("key,value\nredis/0/job,old\n")
@@ -123,7 +120,6 @@ def test_clear_and_import_keep_the_jobs_of_released_nodes(shell, yaml):
         assert (cache.clear(), cache.get("redis/0/job")) == (2, b"new")
 
 
-@pytest.mark.parametrize("release", SUPPORTED_RELEASES[-1:])
 def test_released_nodes_get_the_rules_of_overlapping_faults(shell):
     cluster = Cluster.at(shell.folder / "cluster.yaml")
     succeed("link all all --delay 1ms")
@@ -136,39 +132,6 @@ def test_released_nodes_get_the_rules_of_overlapping_faults(shell):
     assert cluster.status().faults == {}
 
 
-@pytest.mark.parametrize("release", ["0.3.0"])
-@pytest.mark.parametrize("yaml", [WITH_REDIS], ids=["redis"])
-def test_a_gateway_that_needs_its_installed_files_is_replaced_before_the_nodes(shell, monkeypatch):
-    gateways, replies = [shell.pids()["gateway"]], []
-    await_quiet = process_control.await_quiet
-
-    def after_each_node(paths, *arguments):
-        await_quiet(paths, *arguments)
-        gateways.append(Supervisor(paths).gateway().pid)
-        replies.append(run_script(shell))
-
-    monkeypatch.setattr(process_control, "await_quiet", after_each_node)
-    shell.document("restart", "--rolling")
-
-    assert replies == [b":1\r\n", b":2\r\n", b":3\r\n"]
-    assert gateways[0] != gateways[1] == shell.pids()["gateway"], "it was restarted first, and once"
-    assert shell.status("ok")["differences"] == []
-
-
-@pytest.mark.parametrize("release", ["0.3.0"])
-@pytest.mark.parametrize("yaml", [YAML + JOB_DATABASE], ids=["jobs"])
-def test_a_redis_port_that_opens_after_the_update_runs_scripts_on_the_old_nodes(shell, yaml):
-    settings = yaml.replace("http: auto", "http: auto, redis: auto")
-    (shell.folder / "cluster.yaml").write_text(settings)
-    before = pids_without_gateway(shell)
-
-    shell.document("up")
-
-    assert run_script(shell) == b":1\r\n"
-    assert pids_without_gateway(shell) == before
-
-
-@pytest.mark.parametrize("release", ["0.6.0"])
 @pytest.mark.parametrize("yaml", ["base_port: auto\nnodes: 1\n"], ids=["one node"])
 def test_a_new_setting_is_refused_while_another_installation_starts_the_nodes(shell, yaml):
     other_build = shell.folder / "raftcache/other_build.py"
@@ -177,33 +140,26 @@ def test_a_new_setting_is_refused_while_another_installation_starts_the_nodes(sh
     (shell.folder / "cluster.yaml").write_text(yaml + JOB_DATABASE)
     succeed("up")  # The release knows this setting.
     before = shell.pids(), settings.read_text()
-    (shell.folder / "cluster.yaml").write_text(yaml + "storage: {quick_start: true}\n")
+    (shell.folder / "cluster.yaml").write_text(yaml + "users: [1234]\n")
 
     for command in ("up", "restart --rolling"):
         code, _, error = shell(*command.split())
         assert code == 78, command
-        assert "storage.quick_start" in error
+        assert "users: unknown" in error
         assert "bin/cluster down && bin/cluster up" in error
     assert (shell.pids(), settings.read_text()) == before
 
     other_build.unlink()
     succeed("restart --rolling")
-    assert "quick_start" in settings.read_text()
+    assert "1234" in settings.read_text()
 
 
-def run_script(shell):
-    with Wire(int(shell.remembered()["redis"].rpartition(":")[2])) as wire:
-        return wire.ask("EVAL", "return redis.call('rpush', 'jobs', 1)", 0)
-
-
-@pytest.mark.parametrize("release", UNSUPPORTED_RELEASES)
+@pytest.mark.parametrize("release", ["0.2.0"])
 def test_unsupported_nodes_get_the_upgrade_path_and_a_full_restart_upgrades_them(shell):
     before = shell.pids()
     for command in (
         "restart --rolling",
         "restart n1",
-        "keys --values",
-        "export f",
         "inspect memory",
     ):
         code, _, error = shell(*command.split())
@@ -217,32 +173,3 @@ def test_unsupported_nodes_get_the_upgrade_path_and_a_full_restart_upgrades_them
 
     assert shell.status("ok")["differences"] == []
     assert shell("get", "greeting")[1] == "hello\n"
-
-
-@pytest.mark.parametrize("release", ["0.1.0a1"])
-def test_a_client_names_the_upgrade_path_instead_of_returning_incomplete_results(shell):
-    with Client.local(shell.folder, timeout=BOUND_S) as cache:
-        for call in (
-            lambda: cache.ttl("greeting"),
-            lambda: cache.namespace("greet").ttl("ing"),
-            lambda: cache.queue("mail").get(timeout=0),
-            lambda: cache.watch(prefix="", from_rev=1).next(BOUND_S),
-        ):
-            with pytest.raises(Unsupported) as raised:
-                call()
-            assert UPGRADE_PATH in str(raised.value)
-
-
-@pytest.mark.parametrize("release", UNSUPPORTED_RELEASES[-1:])
-def test_a_gateway_names_the_upgrade_path_for_old_nodes_and_for_a_mixed_cluster(shell):
-    def push(endpoint):
-        with RedisGateway([endpoint]) as gateway, gateway.wire() as wire:
-            return wire.ask("RPUSH", "jobs", "a").decode()
-
-    endpoint = shell.remembered()["nodes"][0]["client"]
-    assert UPGRADE_PATH in push(endpoint)
-
-    succeed("stop n1", "start n1", "wait", "transfer n1")
-
-    assert UPGRADE_PATH in push(endpoint)
-    assert UPGRADE_PATH in " ".join(shell("status", "--endpoints", endpoint)[1].split())

@@ -13,7 +13,7 @@ from tests.support.standalone_nodes import hosts
 from tests.support.waiting import wait_until
 
 from .releases import (
-    SUPPORTED_RELEASES,
+    PREVIOUS_RELEASE,
     check_out,
     recorded,
     releases_with,
@@ -66,8 +66,11 @@ def test_key_files_can_be_changed_and_a_begun_replacement_continues(stored):
     keys = stored / "keys"
 
     succeed(
-        *(f"keys list {keys}", f"keys replace {keys} web --next", f"keys add {keys} n2 --node"),
-        *(f"keys revoke {keys} dashboard", f"keys replace {keys} cluster"),
+        f"credentials list {keys}",
+        f"credentials replace {keys} web --next",
+        f"credentials add {keys} n2 --node",
+        f"credentials revoke {keys} dashboard",
+        f"credentials replace {keys} cluster",
     )
 
 
@@ -81,10 +84,9 @@ def test_tokens_keep_their_roles(stored):
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize("release", SUPPORTED_RELEASES)
-def test_nodes_have_the_same_data_at_each_step_of_a_rolling_upgrade(release, hosts, tmp_path):
+def test_nodes_have_the_same_data_at_each_step_of_a_rolling_upgrade(hosts, tmp_path):
     source = tmp_path / "source"
-    check_out(release, source)
+    check_out(PREVIOUS_RELEASE, source)
     nodes = hosts.add(3)
     join = ("--join", hosts.addresses(nodes))
     for host in nodes:

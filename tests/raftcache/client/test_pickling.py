@@ -11,7 +11,7 @@ import pytest
 from raftcache.client import State
 from raftcache.client.recipes import Held
 from tests.released.pickles import unpickled
-from tests.released.releases import RELEASES, recorded
+from tests.released.releases import recorded, releases_with
 from tests.support.clients import connected
 from tests.support.memory_node import serving
 from tests.support.memory_store import MemoryStore
@@ -59,7 +59,7 @@ def test_a_session_with_a_lock_can_be_pickled(client, protocol):
     assert (loaded.tracked(), session.tracked()) == ([], [held.bound])
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", releases_with("pickles.json"))
 def test_the_pickled_session_of_a_release_works(release):
     pickles = recorded(release, "pickles.json")["raftcache.client.Session"]
     kind = unpickled(pickles["itself"])

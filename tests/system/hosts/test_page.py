@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from orchestrator.verification.chaos.load.recording import HistoryRecorder
-from tests.released.releases import SUPPORTED_RELEASES, check_out
+from tests.released.releases import PREVIOUS_RELEASE, check_out
 from tests.support.pages import files
 from tests.support.paths import ROOT
 from tests.support.programs import PYTHON_SHEBANG
@@ -106,9 +106,9 @@ def test_documented_three_host_setup_works_in_ten_commands(network, programs):
 
 @pytest.fixture
 def old_host(tmp_path):
-    """A folder in which the oldest supported release runs a cluster."""
+    """A folder in which the previous release runs a cluster."""
     folder = tmp_path / "old"
-    check_out(SUPPORTED_RELEASES[0], folder)
+    check_out(PREVIOUS_RELEASE, folder)
     (folder / "cluster.yaml").write_text("nodes: 3\n")
     command = folder / "bin" / "cluster"
     command.parent.mkdir()

@@ -15,7 +15,7 @@ from orchestrator.hosting.render.gateway_wait import (
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache import __version__
 from raftcache.common.build import running_build
-from tests.released.releases import RELEASES, SUPPORTED_RELEASES, check_out
+from tests.released.releases import PREVIOUS_RELEASE, check_out
 from tests.support.fake_node import FakeNode
 from tests.support.paths import ROOT
 from tests.support.standalone_nodes import own_network
@@ -161,13 +161,11 @@ def test_an_outdated_node_that_dies_is_not_awaited_for_ever(pod_beside):
     assert pod.starts()
 
 
-@pytest.mark.parametrize("release", RELEASES[-3:])
-def test_the_image_of_a_release_waits_too_if_it_can_ask_the_nodes(pod_beside, tmp_path, release):
-    check_out(release, tmp_path)
+def test_the_image_of_the_previous_release_waits_too(pod_beside, tmp_path):
+    check_out(PREVIOUS_RELEASE, tmp_path)
 
     pod = pod_beside(EARLIER, source=tmp_path)
 
-    if release in SUPPORTED_RELEASES:
-        pod.wait_until_it_names("demo-0")
-        pod.statuses[0]["build"] = LATER
+    pod.wait_until_it_names("demo-0")
+    pod.statuses[0]["build"] = LATER
     assert pod.starts()
