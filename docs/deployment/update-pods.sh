@@ -14,6 +14,25 @@ evict() {
         kubectl "$@" create --raw "/api/v1/namespaces/$namespace/pods/$pod/eviction" -f - 2>&1
 }
 
+# Exits if a running node is older than the previous release.
+require_supported_nodes() {
+    oldest=1.1.0
+    running=--field-selector=status.phase=Running
+    for pod in $(kubectl "$@" get pods --selector "$labels" -o name "$running"); do
+        if ! found=$(kubectl "$@" exec "$pod" -- raftcache --version 2>/dev/null); then
+            echo "warning: $pod did not tell its release, which must be $oldest or later" >&2
+            continue
+        fi
+        release=${found#raftcache }
+        printf '%s\n' "$oldest" "$release" | sort -c -t . -k 1,1n -k 2,2n -k 3,3n 2>/dev/null || {
+            echo "${pod#pod/} runs $release; nodes older than $oldest can't run beside this" \
+                "release: stop all nodes, and start them with the new release" \
+                "(see docs/operate/upgrade.md)" >&2
+            exit 78
+        }
+    done
+}
+
 # Reads the pods of the nodes, and prints `done`, `replace POD`, or what to wait for.
 next_node_step() {
     awk -v revision="$revision" -v replicas="$replicas" '
@@ -54,6 +73,7 @@ of_pod='A:metadata.name,B:metadata.labels.controller-revision-hash,C:metadata.de
 of_pod="$of_pod"',D:status.conditions[?(@.type=="Ready")].status'
 labels="app.kubernetes.io/name=raftcache,app.kubernetes.io/instance=$name"
 gateway_labels="app.kubernetes.io/name=raftcache-gateway,app.kubernetes.io/instance=$name"
+require_supported_nodes "$@"
 said=
 while :; do
     found=$(kubectl "$@" get deployment "$name-gateway" --ignore-not-found --no-headers \

@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 
 from raftcache.common.text.program import PROGRAM
-from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
 from raftcache.sizing import floor_bytes
 from raftcache.status import Status
 
@@ -64,7 +63,6 @@ def describe_disagreements(view: ClusterView) -> list[str]:
     """Return a line for each setting or build on which the nodes disagree.
 
     Remote nodes can only be compared with each other, because their files can't be read from here.
-    A further line names the nodes whose release is too old.
     """
     told = {
         name: {"build": status.build, **settings_as_text(status.settings)}
@@ -76,8 +74,6 @@ def describe_disagreements(view: ClusterView) -> list[str]:
         if len(groups) > 1:
             listed = "; ".join(f"{value} on {', '.join(names)}" for value, names in groups.items())
             lines.append(f"{what} differs ({listed}): update and restart one node after the other")
-    if old_nodes := [name for name, status in view.reported.items() if is_too_old(status.build)]:
-        lines.append(f"the release on {', '.join(old_nodes)} is too old; {UPGRADE_PATH}")
     return lines
 
 

@@ -2,12 +2,15 @@
 
 import os
 import re
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 
 from raftcache.client import Fence
 from raftcache.common.text.program import PROGRAM
+from raftcache.errors import BadRequest, Unsupported
 from raftcache.limits import INT64_MAX, KEY_BYTES_MAX
 
+from ..admin.access import require_supported_nodes
 from ..admin.data.client import OneShotClient
 from ..errors import UsageError
 from ..hosting.processes.child_environment import FENCE_CREATE_REV, FENCE_KEY
@@ -19,16 +22,24 @@ FENCE = switch(
 )
 
 
-def open_client(call: CommandCall, seconds: float) -> "closing[OneShotClient]":
-    """Return a client for the cluster of a command. With ``--fence``, all its writes are fenced.
+@contextmanager
+def open_client(call: CommandCall, seconds: float) -> Iterator[OneShotClient]:
+    """Open a client for the cluster of a command. With ``--fence``, all its writes are fenced.
 
     Raises:
         UsageError: the environment has no fence.
+        BadConfiguration: a request was refused, and a node is too old.
     """
     fence = _read_fence() if getattr(call.options, "fence", False) else None
     client = call.cluster.client(call.request_seconds(seconds))
     client.fence = fence
-    return closing(client)
+    with closing(client):
+        try:
+            yield client
+        except UsageError as error:
+            if isinstance(error.__cause__, BadRequest | Unsupported):
+                require_supported_nodes(call.cluster)
+            raise
 
 
 def _read_fence() -> Fence:

@@ -24,6 +24,7 @@ base_port: auto
 gateway: {http: auto}
 chaos: {enabled: true}
 """
+FULL_RESTART = "bin/cluster down && bin/cluster up"
 JOB_DATABASE = "cache: {never_evict: [0]}\n"
 """No command times out in a job database, however busy the host is."""
 
@@ -146,7 +147,7 @@ def test_a_new_setting_is_refused_while_another_installation_starts_the_nodes(sh
         code, _, error = shell(*command.split())
         assert code == 78, command
         assert "users: unknown" in error
-        assert "bin/cluster down && bin/cluster up" in error
+        assert FULL_RESTART in error
     assert (shell.pids(), settings.read_text()) == before
 
     other_build.unlink()
@@ -154,22 +155,28 @@ def test_a_new_setting_is_refused_while_another_installation_starts_the_nodes(sh
     assert "1234" in settings.read_text()
 
 
-@pytest.mark.parametrize("release", ["0.2.0"])
-def test_unsupported_nodes_get_the_upgrade_path_and_a_full_restart_upgrades_them(shell):
+@pytest.mark.parametrize("release", ["1.0.0"])
+def test_older_nodes_get_one_refusal_and_its_advice_upgrades_them(shell):
+    succeed("stop n3", "export keys.jsonl", "snapshot save kept")
     before = shell.pids()
-    for command in (
-        "restart --rolling",
-        "restart n1",
-        "inspect memory",
-    ):
-        code, _, error = shell(*command.split())
-        assert code != 0, command
-        assert UPGRADE_PATH in " ".join(error.split()), command
-    assert shell.pids() == before
-    commands = {difference["command"] for difference in shell.status("ok")["differences"]}
-    assert commands == {"bin/cluster down && bin/cluster up"}
+    remote = f"--endpoints {shell.remembered()['nodes'][0]['client']}"
+    everywhere = ["wait", "remove n3", "transfer", "import keys.jsonl", "inspect memory", "queue"]
 
-    succeed("snapshot save kept", "down", "up")
+    for command in (
+        *("up", "up --dry-run", "start", "restart n1", "restart --rolling"),
+        *("add", "replace n3", "scale 5", "isolate n1", "disk n1 --full", "heal"),
+        *everywhere,
+        *(f"{command} {remote}" for command in everywhere),
+    ):
+        error = shell.document(*command.split(), code=78)
+        assert error["message"].startswith("n1 runs 1.0.0+"), command
+        assert UPGRADE_PATH in error["message"], command
+        assert error["hint"] == ("" if remote in command else FULL_RESTART), command
+    for command in ("status", f"status {remote}"):
+        assert UPGRADE_PATH in " ".join(shell(*command.split())[1].split()), command
+    assert shell.pids() == before
+
+    succeed("down", "up")
 
     assert shell.status("ok")["differences"] == []
     assert shell("get", "greeting")[1] == "hello\n"

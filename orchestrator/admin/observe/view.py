@@ -229,6 +229,11 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         return statuses_of(self.statuses)
 
     @property
+    def builds(self) -> dict[str, str]:
+        """The build of each node that answers."""
+        return {name: status.build for name, status in self.reported.items()}
+
+    @property
     def faults(self) -> dict[str, list[Any]]:
         """The fault rules of each node that has any."""
         return {name: status.faults for name, status in self.reported.items() if status.faults}

@@ -163,6 +163,10 @@ class RemoteAccess:
         """Return the reason for each node, after another attempt to connect."""
         return unreachable(self.seeds, self.source, self.key).message
 
+    def full_restart(self) -> str:
+        """Return nothing: the nodes are started by other means."""
+        return ""
+
     def last_log_lines(self, node: str) -> list[str]:  # noqa: ARG002 - part of ClusterAccess
         """Return nothing: the log is on the host of the node."""
         return []

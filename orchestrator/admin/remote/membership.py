@@ -1,7 +1,7 @@
 """Admits and removes nodes whose processes run elsewhere."""
 
 from ...errors import TryAgain
-from ..access import current_view
+from ..access import current_view, require_supported_nodes
 from ..addresses import parse_address, shown
 from ..cluster import MembershipChange, NodeRecord
 from ..membership.change import ChangeExecutor
@@ -33,6 +33,7 @@ class RemoteOperation(Operation):
         self._members = (found if self._without_leader else cluster.look_up()).members
         names = dict.fromkeys(member.id for member in self._members.members)
         super().__init__(cluster, state, list(names), notify)
+        require_supported_nodes(cluster, self.view)
 
     def observe(self) -> ClusterView:
         """Return the state of the nodes that are members now."""

@@ -6,7 +6,7 @@ import os
 import re
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import closing, suppress
+from contextlib import AbstractContextManager, suppress
 from typing import Any
 
 from raftcache.client import Copy, Incr, Item, Record
@@ -65,7 +65,7 @@ _IF_REV = argument(
 _TIMEOUT = request_timeout(TIMEOUT_SECONDS)
 
 
-def _client(call: CommandCall) -> "closing[OneShotClient]":
+def _client(call: CommandCall) -> AbstractContextManager[OneShotClient]:
     return open_client(call, call.options.timeout)
 
 

@@ -3,7 +3,7 @@
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import AbstractContextManager
 from textwrap import wrap
 
 from raftcache.client.locks.lease_queue import Queue
@@ -109,7 +109,7 @@ def run_queue(call: CommandCall) -> int:
     return _show_listed(call)
 
 
-def _client(call: CommandCall) -> "closing[OneShotClient]":
+def _client(call: CommandCall) -> AbstractContextManager[OneShotClient]:
     return open_client(call, call.options.timeout or DefaultSeconds(LONG_TIMEOUT_SECONDS))
 
 

@@ -5,15 +5,6 @@ from typing import TypeAlias
 
 import msgspec
 
-from raftcache.common.upgrades import UPGRADE_PATH, is_too_old
-
-from ...admin.observe.view import ClusterView
-from ...errors import BadConfiguration
-from ..folder.restart_advice import (
-    full_restart,
-)
-from ..folder.state import ClusterState
-
 SettingsByProcess: TypeAlias = dict[str, dict[str, str]]
 
 
@@ -74,18 +65,3 @@ def applied_settings(before: SettingsByProcess, after: SettingsByProcess) -> lis
         for setting, change in changes_between(settings, after.get(name, {})).items():
             processes.setdefault((setting, change.running, change.wanted), []).append(name)
     return [AppliedSetting(*change, names) for change, names in processes.items()]
-
-
-def require_supported_nodes(state: ClusterState, view: ClusterView) -> None:
-    """Check that a node of this release can run beside the nodes that answer.
-
-    Raises:
-        BadConfiguration: a node is too old.
-    """
-    reported = view.reported.items()
-    if builds := {name: status.build for name, status in reported if is_too_old(status.build)}:
-        nodes = ", ".join(f"{name} runs {build}" for name, build in sorted(builds.items()))
-        raise BadConfiguration(
-            f"nothing was changed, because {nodes}; {UPGRADE_PATH}",
-            hint=f"upgrade all nodes at once:  {full_restart(state)}",
-        )

@@ -18,6 +18,7 @@ from raftcache.monitoring.health.diagnosis import Obstacle
 from raftcache.monitoring.health.links import cuts_between, reachable_peers
 from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 
+from ...admin.access import require_supported_nodes
 from ...admin.faults import NEW_NODES, DiskFault, FaultList, LinkFault
 from ...admin.links import LinkState, cuts_around, parse_groups
 from ...admin.observe.election_wait import polling_views
@@ -26,7 +27,7 @@ from ...admin.observe.probe import Reply
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import Candidates, resolve, split_selectors
 from ...errors import TryAgain, UsageError
-from ..access import observe, prober_of, require_running
+from ..access import LocalAccess, observe, prober_of, require_running
 from ..folder.fault_file import FaultFile, update_faults
 from ..folder.paths import Paths
 from ..folder.state import load_existing, update_state
@@ -158,11 +159,12 @@ def read_links(paths: Paths, selectors: Sequence[str] = ()) -> Network:
     """Return the state of the cluster and its links, with the leader if ``selectors`` need it.
 
     Raises:
-        BadConfiguration: cluster.yaml does not allow faults.
+        BadConfiguration: cluster.yaml does not allow faults, or a node is too old.
     """
     state = load_existing(paths)
     view = observe_for_selectors(paths, state, selectors)
     require_running(paths, view)
+    require_supported_nodes(LocalAccess(paths), view)
     faults, replies = read_rules(paths)
     frames: Counter[str] = Counter()
     for reply in replies.values():

@@ -6,6 +6,7 @@ Each operation holds the lock of the cluster, and first finishes or undoes an in
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
+from ...admin.access import require_supported_nodes
 from ...admin.cluster import PLANNED, MembershipChange, NodeRecord
 from ...admin.membership.operation import NewNode, Notify, Operation, names_in
 from ...admin.membership.transfer import Transfer
@@ -42,6 +43,7 @@ class LocalOperation(Operation):
         self.gone: set[str] = set()
         """Nodes that were removed when an interrupted operation was finished."""
         require_running(self.paths, self.view)
+        require_supported_nodes(self.cluster, self.view)
 
     def observe(self) -> ClusterView:
         """Return the state of the nodes; if there is an election, wait for its end."""
@@ -216,6 +218,7 @@ def try_resolve_interrupted(
             if state.change is None or not view.supervisor_running:
                 return
             if state.change.step != PLANNED:
+                require_supported_nodes(LocalAccess(paths), view)
                 _require_no_obstacle(state.change, view)
             work = LocalExecutor(state, MembershipEffects(paths, state), notify=notify)
             resolve_interrupted(state, work, notify, seconds=seconds)

@@ -134,8 +134,7 @@ def _stateful_set(name: str, pods: list[str], spec: Spec, containers: Containers
             "serviceName": f"{name}-nodes",
             "replicas": len(pods),
             "podManagementPolicy": "Parallel",
-            # None deletes the default from a StatefulSet that was created without a strategy.
-            "updateStrategy": {"type": "OnDelete", "rollingUpdate": None},
+            "updateStrategy": {"type": "OnDelete"},
             "selector": {"matchLabels": _labels(name)},
             "template": {"metadata": {"labels": _labels(name)}, "spec": pod},
             "volumeClaimTemplates": [

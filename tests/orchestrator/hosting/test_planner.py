@@ -19,7 +19,7 @@ from tests.support.observed import observed
 
 pytestmark = pytest.mark.feature("sizes")
 
-BUILD = "1.0.0+0"
+BUILD = "1.1.0+0"
 VALUE = {"value_bytes": 2 * MIB}
 PORT = {"base_port": 7800}
 AUTO = {"base_port": None}
@@ -188,8 +188,8 @@ def test_a_safe_edit_is_applied(described, edit, steps, changes):
         (healthy(settings=MEMORY), VALUE, "limits.value", "restart --rolling"),
         (leaderless(3, settings=MEMORY), VALUE, "limits.value", "restart --rolling"),
         (cluster("ready", MEMORY), VALUE, "limits.value", EXPORT.format(FULL)),
-        (leaderless(3, builds={"n1": "0.8.0+1"}), VALUE, "limits.value", "restart --rolling"),
-        (healthy(builds={"n1": "0.8.0+1"}, starts_other_build=True), VALUE, "limits.value", FULL),
+        (leaderless(3, builds={"n1": "1.1.0+1"}), VALUE, "limits.value", "restart --rolling"),
+        (healthy(builds={"n1": "1.1.0+1"}, starts_other_build=True), VALUE, "limits.value", FULL),
         (healthy(), VALUE | {"restart": "never"}, "restart limits.value", FULL),
         (cluster("full"), VALUE, "limits.value", "restart --rolling"),
         (healthy(), {"nodes": 1}, "nodes", "scale 1"),

@@ -19,7 +19,7 @@ from raftcache.monitoring.inspection.steps import (
     ask_statuses,
 )
 
-from ....errors import TryAgain, UsageError
+from ....errors import BadConfiguration, TryAgain, UsageError
 from ....progress import ProgressNotes
 from ...command import CommandCall, argument, command, number, request_timeout, to_seconds
 from . import tables
@@ -84,8 +84,7 @@ def collect(call: CommandCall, topic: str, steps: Any) -> Any:
         try:
             return run_steps(steps, perform)
         except errors.Unsupported as error:
-            hint = f"upgrade them; until then, `{PROGRAM} status` shows the size of the cache"
-            raise UsageError(error.message, hint=hint) from error
+            raise BadConfiguration(error.message, hint=call.cluster.full_restart()) from error
         except errors.Unreachable as error:
             raise TryAgain(error.message, hint=f"{PROGRAM} status") from error
 

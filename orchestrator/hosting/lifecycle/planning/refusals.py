@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from raftcache.common.upgrades import refusal_of
 from raftcache.settings import DEFAULTS, shared_values
 
 from ....display import counted, from_here
@@ -43,6 +44,7 @@ def find_refusals(request: Request, seen: Observed, state: ClusterState) -> list
     if seen.state is not None and seen.state.bootstrapped:
         if seen.has_lost_majority:
             found += refusals_of_recovery(request, seen.state, " after the loss of a majority")
+        found += _old_nodes(seen)
         found += _other_durability(request, seen.state, is_running=bool(seen.running_nodes))
         found += _unusual_cluster(request, seen, seen.state, state)
         found += _unknown_settings(request, seen)
@@ -131,6 +133,11 @@ def _new_size(request: Request, old: ClusterState) -> int:
 
 def _write(request: Request, setting: str, value: object, effect: str = "") -> Remedy:
     return Remedy(effect=effect, edits=((setting, str(value)),), file=request.file_name)
+
+
+def _old_nodes(seen: Observed) -> Iterator[Refusal]:
+    if seen.view and (refusal := refusal_of(seen.view.builds)):
+        yield Refusal(refusal, [full_restart(seen.state)])
 
 
 def _interrupted_command(seen: Observed) -> Iterator[Refusal]:

@@ -9,10 +9,11 @@ from raftcache.common.text.names import join_names
 from raftcache.common.text.program import PROGRAM, PROGRAM_NAME
 from raftcache.status import Status
 
+from ....admin.access import require_supported_nodes
 from ....admin.selectors import Candidates, resolve, split_selectors
 from ....display import counted, shell_word
 from ....errors import NoQuorum, UsageError
-from ....hosting.access import require_running
+from ....hosting.access import LocalAccess, require_running
 from ....hosting.config.table import TREE, settings_as_text
 from ....hosting.config.validation import SpecReader, parse_file
 from ....hosting.folder.paths import Paths
@@ -62,6 +63,7 @@ def admit(
     state = load_existing(paths)
     view = observe_for_selectors(paths, state, ["leader"])
     require_running(paths, view)
+    require_supported_nodes(LocalAccess(paths), view)
     if view.leader is None:
         raise NoQuorum("nothing was played: there is no leader", hint=f"{PROGRAM} status")
     status = view.node(view.leader).reported

@@ -11,7 +11,7 @@ import pytest
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.credentials import CredentialFolder
 from orchestrator.hosting.render.systemd import render_systemd
-from tests.released.releases import check_out
+from tests.released.releases import PREVIOUS_RELEASE, check_out
 from tests.support.pages import files
 from tests.support.paths import ROOT
 from tests.support.standalone_nodes import own_network
@@ -209,7 +209,7 @@ def test_the_edit_of_the_settings_fails_if_the_folder_has_another_name(tmp_path,
 class TestGoingBack:
     @pytest.fixture
     def source(self, tmp_path):
-        check_out("0.2.0", tmp_path / "release")
+        check_out(PREVIOUS_RELEASE, tmp_path / "release")
         return tmp_path / "release"
 
     @pytest.mark.parametrize("site", [SystemdHost], indirect=True)

@@ -1,13 +1,11 @@
 """Scaling, updates and recovery as in the manual, with real controllers and nodes."""
 
 import json
-import lzma
 import re
 import shutil
 import subprocess
 import sys
 from contextlib import ExitStack, closing
-from pathlib import Path
 
 import pytest
 
@@ -16,7 +14,7 @@ from orchestrator.hosting.credentials import CredentialFolder
 from orchestrator.hosting.render.commands import DEFAULT_CONTAINERS, Containers
 from orchestrator.hosting.render.kubernetes import render_kubernetes
 from raftcache.client import Client
-from tests.released.releases import check_out
+from tests.released.releases import PREVIOUS_RELEASE, check_out
 from tests.support.pages import files
 from tests.support.paths import ROOT
 from tests.support.shell import run_here
@@ -31,11 +29,10 @@ pytestmark = pytest.mark.processes
 PATIENT = "raft: {heartbeat: 100ms, election_timeout: 1s-2s}\n"
 CHANGED = "cache: {eviction: allkeys-lru}"
 GATEWAYS = "gateway: {redis: auto}\n"
+PREVIOUS = "raftcache:previous"
 NEXT = "raftcache:next"
 MANUAL = ROOT / "docs/operate/containers.md"
 THREE = {"demo-0", "demo-1", "demo-2"}
-ROLLING_UPDATE = Path(__file__).with_name("rolling_update.yaml").read_text()
-"""What the release 0.1.0a2 renders for ``PATIENT``: Kubernetes replaces the pods by itself."""
 STORAGE = re.compile(r"storage: \d+Gi")
 
 
@@ -214,9 +211,9 @@ def test_scaling_by_several_pods_keeps_the_majority_also_while_one_is_down(demo)
     assert demo.count_write() == 3
 
 
-def test_an_update_of_a_released_file_waits_for_a_pod_that_is_down(demo):
+def test_an_update_waits_for_a_pod_that_is_down(demo):
     new = rendered(CHANGED)
-    demo.apply(STORAGE.sub(STORAGE.search(new)[0], ROLLING_UPDATE))
+    demo.apply(rendered())
     demo.wait_for(3)
     assert demo.count_write() == 1
     demo.take_down("demo-0", 3)
@@ -239,11 +236,11 @@ def test_an_update_of_a_released_file_waits_for_a_pod_that_is_down(demo):
 
 
 def test_a_broken_image_with_larger_volumes_stops_one_pod_and_can_be_undone(demo):
-    demo.apply(ROLLING_UPDATE)
+    demo.apply(rendered())
     demo.wait_for(3)
     first = demo.lasting_pods()
-    larger = STORAGE.sub("storage: 99Gi", ROLLING_UPDATE)
-    broken = STORAGE.sub("storage: 99Gi", rendered()).replace("image: raftcache", "image: broken")
+    larger = STORAGE.sub("storage: 99Gi", rendered())
+    broken = larger.replace("image: raftcache", "image: broken")
     assert "Forbidden" in demo.kubectl("apply", "-f", "-", text=broken).stderr
 
     assert demo.kubectl("delete", "statefulset", "demo", "--cascade=orphan").returncode == 0
@@ -254,7 +251,7 @@ def test_a_broken_image_with_larger_volumes_stops_one_pod_and_can_be_undone(demo
     soon(lambda: printed().endswith("not ready: demo-2\n"), "the script waits")
     assert demo.count_write() == 1
 
-    demo.apply(larger.replace("  replicas:", "  updateStrategy: {type: OnDelete}\n  replicas:"))
+    demo.apply(larger)
     assert script.wait(180) == 0, printed()
     assert demo.kubelet.stops == [("demo-2", {"demo-0", "demo-1"})]
 
@@ -279,6 +276,7 @@ def rendered_by_release(release, text, folder):
     check_out(release, folder)
     (folder / "cluster.yaml").write_text(PATIENT + text)
     command = [sys.executable, "-m", "orchestrator.cli", "render", "kubernetes"]
+    command += ["--image", PREVIOUS]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout
 
 
@@ -302,8 +300,8 @@ def test_gateways_start_with_the_first_apply_and_survive_scaling_in_both_directi
 
 
 def test_an_upgrade_of_a_released_file_replaces_the_gateways_last(demo, tmp_path):
-    released = rendered_by_release("0.4.0", GATEWAYS, tmp_path)
-    demo.kubelet.sources["raftcache:0.4.0"] = tmp_path
+    released = rendered_by_release(PREVIOUS_RELEASE, GATEWAYS, tmp_path)
+    demo.kubelet.sources[PREVIOUS] = tmp_path
     demo.apply(released)
     demo.wait_for(3)
     soon(lambda: len(demo.routed_to("demo-gateway")) == 2, "the gateways are ready")
@@ -321,7 +319,7 @@ def test_an_upgrade_of_a_released_file_replaces_the_gateways_last(demo, tmp_path
     demo.update()
 
     *before, (one, nodes), (other, _) = demo.kubelet.gateway_starts
-    assert [image for image, _ in before] == 3 * ["raftcache:0.4.0"]
+    assert [image for image, _ in before] == 3 * [PREVIOUS]
     assert {one, other, *nodes} == {NEXT}
     assert len(nodes) >= 2  # The last node reports its readiness a moment after it has caught up.
     assert [image_of(pod) for pod in demo.kubelet.pods(GATEWAY).values()] == [NEXT, NEXT]
@@ -413,27 +411,34 @@ def test_recovered_data_survives_a_restart_after_each_step_of_the_cleanup(demo, 
     assert {path.name for name in THREE for path in demo.kubelet.volume(name).iterdir()} == {"node"}
 
 
-def test_going_back_restores_the_data_and_replaces_the_nodes_and_the_gateways(demo):
-    folder = demo.kubelet.volume("demo-0").parent
-    old = folder / "old"
-    old.mkdir()
-    (old / "raftcache.yaml").write_text(rendered_by_release("0.5.0", GATEWAYS, old))
-    demo.kubelet.sources["raftcache:0.5.0"] = old
-    (folder / "restore.yaml").write_text(dict(files(RECOVERY_PAGE))["restore.yaml"])
-    saved = lzma.decompress((ROOT / "tests/released/0.5.0/kept.snapshot.xz").read_bytes())
-    (folder / "backup.snapshot").write_bytes(saved)
-    _, copying, *_ = steps("Recover in Kubernetes")
-    [going_back] = steps("Go back in Kubernetes", ROOT / "docs/reference/older-releases.md")
+def test_going_back_keeps_the_data_and_replaces_the_nodes_and_the_gateways(demo, tmp_path):
+    released = rendered_by_release(PREVIOUS_RELEASE, GATEWAYS, tmp_path)
+    demo.kubelet.sources[PREVIOUS] = tmp_path
     demo.apply(rendered(GATEWAYS, NEXT))
     demo.wait_for(3)
-    demo.count_write()
-
-    for line in copying + going_back:
-        demo.type(line)
-
-    demo.update()
-    pods = demo.kubelet.pods() | demo.kubelet.pods(GATEWAY)
-    assert [image_of(pod) for pod in pods.values()] == 5 * ["raftcache:0.5.0"]
     assert demo.count_write() == 1
-    with demo.client() as client:
-        assert client.count() > 1
+
+    demo.apply(released)
+    demo.update()
+
+    pods = demo.kubelet.pods() | demo.kubelet.pods(GATEWAY)
+    assert [image_of(pod) for pod in pods.values()] == 5 * [PREVIOUS]
+    assert demo.count_write() == 2
+
+
+def test_the_pods_of_an_older_release_are_all_replaced_at_once(demo, tmp_path):
+    demo.kubelet.sources[PREVIOUS] = tmp_path
+    demo.apply(rendered_by_release("1.0.0", "", tmp_path))
+    demo.wait_for(3)
+    assert demo.count_write() == 1
+    (demo.kubelet.volume("demo-0").parent / "raftcache.yaml").write_text(rendered(image=NEXT))
+    [[*stopping, starting]] = steps("From an older release", ROOT / "docs/operate/upgrade.md")
+
+    for line in stopping:
+        demo.type(line)
+    assert demo.kubelet.pods() == {}
+    demo.type(starting)
+
+    demo.wait_for(3)
+    assert [image_of(pod) for pod in demo.kubelet.pods().values()] == 3 * [NEXT]
+    assert demo.count_write() == 2

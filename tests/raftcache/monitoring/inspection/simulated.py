@@ -2,17 +2,17 @@
 
 from raftcache.client.requests.steps import Pause, run_steps
 
-UNKNOWN_OP = {"ok": False, "error": "bad_request", "message": "unknown `op` `inspect`"}
+BUSY = {"ok": False, "error": "overloaded", "message": "busy"}
 
 
-def collect(cluster, steps, *, during_pause=lambda: None, earlier=(), asked=None):
-    """Return the report. The nodes ``earlier`` answer like those of an earlier release."""
+def collect(cluster, steps, *, during_pause=lambda: None, refusing=(), asked=None):
+    """Return the report. The nodes ``refusing`` answer with an error."""
 
     def ask(node, request):
         if node not in {process.name for process in cluster.running}:
             return None
-        if request["op"] == "inspect" and node in earlier:
-            return UNKNOWN_OP
+        if request["op"] == "inspect" and node in refusing:
+            return BUSY
         reply = cluster.ask(node, **request)
         if asked is not None and request["op"] == "inspect":
             asked.append(reply)

@@ -7,7 +7,7 @@ import pytest
 
 from raftcache.common.formats.inspect_replies import FailureReason
 from raftcache.common.formats.job_keys import COUNTER, DATA, ERRORS, JOBS, encode_state, job_key
-from raftcache.errors import Unreachable, Unsupported
+from raftcache.errors import Unreachable
 from raftcache.monitoring.inspection import topics
 from raftcache.monitoring.inspection.steps import as_json
 from raftcache.node import inspection as pages
@@ -105,16 +105,16 @@ def test_a_follower_is_read_and_its_keys_do_not_count_as_used():
     assert [cluster.ask(node, "status")["counts"]["hits"] for node in cluster.names] == [0, 0, 0]
 
 
-def test_nodes_that_are_behind_or_of_an_earlier_release_are_passed_over():
-    cluster, leader, (behind, old) = ready()
+def test_nodes_that_are_behind_or_refuse_are_passed_over():
+    cluster, leader, (behind, busy) = ready()
     isolate(cluster, behind)
     store(cluster, leader, {b"a": b"1"})
 
-    report = collect(cluster, topics.memory(), earlier=[old])
+    report = collect(cluster, topics.memory(), refusing=[busy])
 
     assert (report.node, report.total.keys) == (leader, 1)
-    with pytest.raises(Unsupported, match="n1 runs an earlier release"):
-        collect(cluster, topics.memory(), earlier=cluster.names)
+    with pytest.raises(Unreachable, match="n1 has refused: busy"):
+        collect(cluster, topics.memory(), refusing=cluster.names)
     for node in cluster.names:
         cluster.kill(node)
     with pytest.raises(Unreachable, match="n1 does not answer"):

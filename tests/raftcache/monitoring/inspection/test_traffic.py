@@ -107,17 +107,17 @@ def test_the_keys_of_a_queue_are_one_hot_key(monkeypatch):
 def test_a_hot_key_stands_out_among_more_keys_than_a_sample_keeps(monkeypatch):
     monkeypatch.setattr(request_log, "COUNTED_KEYS_MAX", 20)
     monkeypatch.setattr(request_log, "KEPT_KEYS", 5)
-    cluster, leader, (old, down) = ready()
+    cluster, leader, (busy, down) = ready()
     cluster.kill(down)
 
     def use():
         for turn in range(10):
             store(cluster, leader, {b"%d/%d" % (turn, n): b"" for n in range(9)} | {b"hot": b""})
 
-    report = collect(cluster, topics.hot(limit=1), during_pause=use, earlier=[old])
+    report = collect(cluster, topics.hot(limit=1), during_pause=use, refusing=[busy])
 
     assert (report.most_written, report.writes) == ([KeyCount(b"hot", 10)], 100)
-    assert report.unknown == {old: "runs an earlier release", down: "does not answer"}
+    assert report.unknown == {busy: "has refused: busy", down: "does not answer"}
 
 
 @pytest.fixture
