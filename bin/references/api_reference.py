@@ -320,8 +320,6 @@ def _markdown(doc: str) -> str:
     """Convert a docstring: paragraphs, lists, indented code, and sections such as ``Raises:``."""
     parts = []
     for block in doc.split("\n\n"):
-        if block.startswith("Compatibility with"):  # a note for contributors
-            continue
         head, _, rest = block.partition("\n")
         if head in _SECTIONS:
             entries = [

@@ -1,6 +1,6 @@
 """Identifies the code of a node or a gateway, also between commits with the same version number.
 
-Rendered Kubernetes manifests import this module from the image of any release, so it must not move.
+Rendered Kubernetes manifests import this module from the image, so it must not move.
 """
 
 import os

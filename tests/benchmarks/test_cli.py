@@ -1,4 +1,4 @@
-"""The subcommands of benchmarks/run, their aliases and their shared options."""
+"""The subcommands of benchmarks/run, and their shared options."""
 
 import re
 from unittest.mock import Mock
@@ -43,21 +43,11 @@ def test_every_subcommand_has_a_help_page(name):
     [
         ("", "compare"),
         ("--mix set", "compare"),
-        ("benchmarks/cost.py HEAD", "cost"),
-        ("collections_speed --seconds 1 --rounds 1 --elements 200", "redis collections"),
-        ("fill --keys 1 --client async --scatter --busy 0 --file cluster.yaml", "scale fill"),
-        ("growth --only keys --keys 2000 --nodes 5 --idle 1 --seconds 1", "scale growth"),
-        ("job_failover --times 1 --fault 1s --down-after 1s", "sentinel celery"),
-        ("job_gateways --jobs 9 --timed 1 --rounds 1 --only bullmq", "jobs gateways"),
-        ("job_speed --jobs 9 --rounds 1 --only celery,rq", "jobs speed"),
-        ("redis_load --connections 1 --seconds 1 --rounds 1", "redis strings"),
-        ("redis_speed HEAD --seconds 1 --rounds 1", "redis scripts"),
-        ("restart --keys 1 --ttl --large --snapshot-wal 1MiB", "scale restart"),
-        ("sentinel --times 1 --cut 1s --down-after 1s --callers 1", "sentinel writes"),
-        ("work_queue HEAD --workers 1 --seconds 1 --rounds 1", "against"),
+        ("cost HEAD", "cost"),
+        ("redis strings --connections 1 --seconds 1 --rounds 1", "redis strings"),
     ],
 )
-def test_an_alias_selects_its_subcommand_and_accepts_its_options(line, name):
+def test_the_first_words_select_the_subcommand(line, name):
     assert parse(line)[0] == name
 
 

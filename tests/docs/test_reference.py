@@ -8,7 +8,7 @@ import pytest
 from bin.references import sentinel_chart
 from bin.references.generate import DOCS, PAGES, fill
 from orchestrator.cli import dispatch
-from orchestrator.cli.registry import ENTRIES, TAKES_COMMAND
+from orchestrator.cli.registry import LISTED, TAKES_COMMAND
 from tests.support import pages
 
 
@@ -45,7 +45,7 @@ def parse(words: list[str]) -> None:
 def test_every_command_in_a_sentence_exists(page: Path) -> None:
     named = re.findall(r"`bin/cluster ([a-z]+)", page.read_text(encoding="utf-8"))
 
-    assert set(named) <= {verb.split()[0] for verb in ENTRIES}
+    assert set(named) <= {verb.split()[0] for verb in LISTED}
 
 
 def test_api_reference_says_where_the_asyncio_client_differs() -> None:

@@ -5,7 +5,7 @@ import io
 import re
 
 from orchestrator.cli import main
-from orchestrator.cli.registry import ENTRIES
+from orchestrator.cli.registry import LISTED
 
 
 def help_page(verb: str) -> str:
@@ -23,7 +23,7 @@ def help_page(verb: str) -> str:
 def describe_commands() -> dict[str, list[str]]:
     """Return the options of each verb."""
     found = {}
-    for verb in sorted(ENTRIES):
+    for verb in sorted(LISTED):
         lines = re.findall(r"^  (-.*?)(?:  |$)", help_page(verb), re.MULTILINE)
         found[verb] = sorted({word for line in lines for word in re.findall(_OPTION, line)})
     return found

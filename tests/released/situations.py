@@ -67,9 +67,11 @@ frobnicate; up --nodes 0; run; lock a; run -- no-such-command; run -- ./cluster.
 --file missing.yaml up; --file bad.yaml up
 ttl a; expire a 1h; init; node; gateway
 render compose; render kubernetes; render systemd; render systemd --hosts a,b,c --output files
-keys create keys --nodes n1; keys create keys --nodes n1; keys add keys web; keys add keys n2 --node
-keys replace keys web; keys replace keys web --next; keys list keys; keys list missing
-keys revoke keys web; keys revoke keys nobody
+credentials create keys --nodes n1; credentials create keys --nodes n1
+credentials add keys web; credentials add keys n2 --node
+credentials replace keys web; credentials replace keys web --next
+credentials list keys; credentials list missing
+credentials revoke keys web; credentials revoke keys nobody
 credentials create new --nodes n1; credentials add new web; credentials replace new web
 credentials list new; credentials revoke new web; credentials revoke new web
 append a b; copy a b; export file; import missing; snapshot inspect bad.yaml; check more-keys.yaml

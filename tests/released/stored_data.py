@@ -335,10 +335,10 @@ def _record_standalone(folder: Path, target: Path) -> None:
     keys = packed / "keys"
     packed.mkdir()
     succeed(
-        f"keys create {keys} --nodes n1",
-        f"keys add {keys} web --role write",
-        f"keys add {keys} dashboard --role read",
-        f"keys replace {keys} web",
+        f"credentials create {keys} --nodes n1",
+        f"credentials add {keys} web --role write",
+        f"credentials add {keys} dashboard --role read",
+        f"credentials replace {keys} web",
     )
     create_tokens(packed / "tokens")
     [host] = Hosts(folder).add(1)

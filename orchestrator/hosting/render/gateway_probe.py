@@ -4,8 +4,7 @@ A pod has one readiness for all Services. `/readyz` alone would close them durin
 workers have to wait, and `/healthz` alone would keep a gateway that can't reach the nodes. So a
 gateway that fails `/readyz` is ready only if the gateways behind the Service fail it too.
 
-The program needs only routes that the gateways of all releases have, so it works with an older
-image. Like the kubelet's own probes, it sends no secret and does not verify the certificate.
+Like the kubelet's own probes, the program sends no secret and does not verify the certificate.
 """
 
 REQUEST_SECONDS = 4

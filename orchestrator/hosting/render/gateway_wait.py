@@ -8,7 +8,7 @@ serving: its clients can connect and wait, and a new gateway could do no more fo
 A node is outdated if its build is earlier than the pod's build: a lost gateway must be replaced
 during the upgrade too, with the image that it had. Of two builds of one release, the earlier build
 is the one that a node has been running for longer. The program is part of the manifest, and not of
-the image, because the manifest may name the image of any release.
+the image, because the manifest may name the image of the previous release.
 """
 
 from .gateway_probe import READYZ_FUNCTION, SERVICE_REQUESTS
@@ -28,13 +28,9 @@ _PROGRAM = f"""\
 import re, signal, socket, sys, time
 from concurrent.futures import ThreadPoolExecutor
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Process 1 would ignore it.
-try:
-    from raftcache.client import Client
-    from raftcache.common.build import running_build
-    from raftcache.errors import RaftCacheError
-except ImportError as error:
-    print("not waiting for the nodes, because this image can't ask them:", error)
-    sys.exit()
+from raftcache.client import Client
+from raftcache.common.build import running_build
+from raftcache.errors import RaftCacheError
 {READYZ_FUNCTION}
 service, port, gateways, https_port, key = sys.argv[1:]
 own = running_build()

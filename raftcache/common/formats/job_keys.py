@@ -13,10 +13,9 @@ Each key begins with the prefix of the queue, followed by:
 
 The store removes the claim and the error of a job whose data is deleted.
 
-Compatibility with 0.1.0: its workers parse the state with ``int()``, and delete only the payload,
-the state and the claim. The due time is therefore encoded in the state as trailing white space,
-which ``int()`` ignores. Jobs without a delay also have this field, so that adding a delay needs no
-memory in a full cache.
+The stored state is a number that ``int()`` can parse, followed by the due time, which is encoded as
+white space. Jobs without a delay also have this field, so that adding a delay needs no memory in a
+full cache.
 """
 
 import re

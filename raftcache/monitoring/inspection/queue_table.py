@@ -7,7 +7,6 @@ import msgspec
 
 from raftcache.common.formats.inspect_replies import GroupInfo, JobQueue, QueueInfo
 from raftcache.common.text.durations import in_largest_unit
-from raftcache.job_systems.queues import needs_workers
 from raftcache.status import CollectionLength
 
 STALLED_MS: Final = 10_000
@@ -67,8 +66,8 @@ def problems_in(rows: Sequence[QueueRow]) -> list[str]:
 
 
 def has_runnable_jobs(item: CollectionLength) -> bool:
-    """Return whether a key needs workers. Compatibility with 0.5.0: its name alone decides."""
-    return needs_workers(item.key, item.type) if item.needs_workers is None else item.needs_workers
+    """Return whether a key needs workers."""
+    return bool(item.needs_workers)
 
 
 def printable_name(name: bytes, bytes_max: int) -> str:

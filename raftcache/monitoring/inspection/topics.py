@@ -88,7 +88,7 @@ class Queues(msgspec.Struct, frozen=True):
     problems: list[str] = []
     has_leader: bool = True
     job_queues: list[JobQueue] | None = None
-    """The queues of the job databases. Compatibility with 0.5.0: its nodes list only keys."""
+    """The queues of the job databases, if there are any and they are counted."""
     has_more_keys: bool = False
     """Whether the job databases have shorter lists or sorted sets that were not examined."""
     rows: list[QueueRow] = []
@@ -98,9 +98,8 @@ class Queues(msgspec.Struct, frozen=True):
 
     def with_table(self) -> "Queues":
         """Return the report with the ``table``, ``rows`` and ``problems`` of its queues."""
-        rows = table = rows_of([*self.queues, *(self.longest or ()), *self.idle, *self.groups])
-        if self.job_queues is not None:
-            rows = rows_of([*self.queues, *self.job_queues, *self.groups])
+        table = rows_of([*self.queues, *(self.longest or ()), *self.idle, *self.groups])
+        rows = rows_of([*self.queues, *(self.job_queues or ()), *self.groups])
         return msgspec.structs.replace(self, table=table, rows=rows, problems=problems_in(rows))
 
 

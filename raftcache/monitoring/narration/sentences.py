@@ -127,7 +127,7 @@ def _repair(event: Event, node: str) -> Line | None:
 
 def _overwritten(event: Event) -> str:
     first, count = event.get("first"), event.get("count")
-    if first is None or count is None:  # Compatibility with 0.7.0: its nodes publish no count.
+    if first is None or count is None:  # The stored events of 0.7.0 have no count.
         return f"uncommitted entries from {first} on"
     if count == 1:
         return f"uncommitted entry {first}"

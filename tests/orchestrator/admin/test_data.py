@@ -246,19 +246,16 @@ def test_keys_are_deleted_although_the_leader_changes_meanwhile(stack: ExitStack
     assert [(request["session"], request["seq"]) for request in deletions] == [(7, 1), (7, 1)]
 
 
-@pytest.mark.parametrize("is_upgraded", [True, False])
-def test_a_session_has_the_name_of_the_process_if_the_nodes_accept_it(stack, is_upgraded):
+def test_a_session_has_the_name_of_the_process(stack):
     names = []
 
     def opens(_node, request):
         if request["op"] == "session_open":
-            if "client" in request and not is_upgraded:
-                return refusal("unsupported")
             names.append(request.get("client"))
         return {"session": 7}
 
     with client_of(stack, nodes_of(stack, opens)).session():
-        assert set(names) == {client_name() if is_upgraded else None}
+        assert set(names) == {client_name()}
 
 
 def test_the_outcome_of_a_deletion_by_prefix_is_unknown_if_the_cluster_stops(stack):
@@ -351,8 +348,7 @@ def test_the_answer_to_a_request_that_was_given_up_is_not_that_of_the_next(
     assert client.get(b"second") == b"second"
 
 
-@pytest.mark.parametrize("error", ["unsupported", "too_large"])
-def test_many_keys_are_deleted_page_by_page_if_a_flush_is_refused(stack, error):
+def test_many_keys_are_deleted_page_by_page_if_a_flush_is_refused(stack):
     paged = PagedKeys()
     last_seq = 99
 
@@ -360,7 +356,7 @@ def test_many_keys_are_deleted_page_by_page_if_a_flush_is_refused(stack, error):
         if "limit" in request:
             return paged(node, request)
         if request["op"] == "delete_range":
-            return refusal(error if "flush" in request else "too_large")
+            return refusal("too_large")
         if any(operation["seq"] > last_seq for operation in request.get("ops", ())):
             return refusal("no_space")
         return {"session": 7, "results": [{"ok": True, "deleted": 1}] * len(request.get("ops", ()))}

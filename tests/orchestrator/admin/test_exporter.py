@@ -4,10 +4,8 @@ import pytest
 
 from orchestrator.admin.data.exporter import Exporter
 from orchestrator.admin.data.files.rows import Row
-from orchestrator.errors import UsageError
 from orchestrator.progress import ProgressNotes
 from raftcache.limits import TTL_MS_MAX
-from tests.support.fake_node import refusal
 
 from .scripted import StoredKeys, client_of, nodes_of
 
@@ -60,13 +58,3 @@ def test_export_ends_at_the_key_that_was_last_when_it_began(stack, last_is_delet
 
     assert pages == [[b"a", b"b"], [] if last_is_deleted else [b"c"]]
     assert exporter.bound_keys == 0
-
-
-def test_export_refuses_a_node_that_would_omit_times_to_live(stack):
-    def script(node, request):
-        if "collections" in request:
-            return refusal("unsupported", message="unknown field `collections` of `range`")
-        return StoredKeys({b"k": {}})(node, request)
-
-    with pytest.raises(UsageError, match="one release at a time"):
-        next(exporter_of(stack, script).pages())

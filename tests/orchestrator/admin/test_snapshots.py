@@ -13,7 +13,6 @@ from orchestrator.admin import snapshots
 from orchestrator.admin.snapshots import _check_uncertain
 from orchestrator.errors import CheckFailed, NoQuorum, TryAgain, UsageError
 from orchestrator.progress import ProgressNotes
-from raftcache.errors import BadRequest, Unsupported
 from raftcache.storage.snapshot_file import SnapshotFailed
 from tests.support import views
 from tests.support.fake_node import refusal
@@ -21,7 +20,7 @@ from tests.support.views import Replies
 
 
 class Writing(NamedTuple):
-    """The snapshot is not ready yet. None: a node of an older release reports no progress."""
+    """The snapshot is not ready yet. None: the node reports no progress."""
 
     written_bytes: int | None
 
@@ -191,13 +190,3 @@ def test_a_node_without_a_leader_reports_the_entries_that_it_does_not_save():
     assert messages[0].startswith("1 log entries of n1 are not saved")
     with pytest.raises(CheckFailed, match="nothing was saved"):
         _check_uncertain("n1", 0, 2, pytest.fail)
-
-
-@pytest.mark.parametrize("error", [BadRequest, Unsupported], ids=["old leader", "old follower"])
-def test_a_backup_of_old_nodes_says_why_its_age_is_not_monitored(error):
-    sender = Mock(link_seconds=0, send=Mock(side_effect=error("refused")))
-    notes = []
-
-    snapshots.record_backup(Mock(admin_sender=lambda _: sender), 1, notes.append)
-
-    assert notes[0].endswith("until all nodes are upgraded")

@@ -124,16 +124,6 @@ def test_start_revision_is_fixed_before_the_first_event(stack: ExitStack) -> Non
     assert next(stream.events())["rev"] == 7
 
 
-def test_watch_names_the_upgrade_path_for_an_unsupported_node(stack: ExitStack) -> None:
-    def omits_is_last(_node: FakeNode, _request: Request) -> Fields:
-        return {"events": [{"kind": "set", "rev": 1}], "next_rev": 2, "leader": LEADER}
-
-    stream, _ = watching(stack, list(nodes_of(stack, omits_is_last)))
-
-    with pytest.raises(UsageError, match="one release at a time"):
-        next(stream.events())
-
-
 @pytest.mark.parametrize(
     ("reply", "rev"),
     [({"events": [], "next_rev": 1, "leader": None}, 1), (refusal("no_leader", next_rev=5), 5)],

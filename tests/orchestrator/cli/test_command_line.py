@@ -9,7 +9,7 @@ import pytest
 from orchestrator.cli import main
 from orchestrator.cli.commands.config import write_cluster_file
 from orchestrator.cli.console import printable
-from orchestrator.cli.registry import ENTRIES, EVERYDAY, LISTED, WITH_ENDPOINTS
+from orchestrator.cli.registry import EVERYDAY, LISTED, WITH_ENDPOINTS
 from orchestrator.hosting.config.spec import PASSWORD_VARIABLE
 from orchestrator.hosting.lifecycle.planning import observation
 from raftcache import __version__
@@ -72,7 +72,7 @@ def test_no_arguments_print_usage_and_exit_64(capsys: Captured) -> None:
     assert printed.err.startswith("usage: bin/cluster")
 
 
-@pytest.mark.parametrize("verb", ENTRIES)
+@pytest.mark.parametrize("verb", LISTED)
 def test_every_verb_has_a_page_with_examples(verb: str, capsys: Captured) -> None:
     with pytest.raises(SystemExit) as ended:
         main([verb, "--help"])

@@ -25,7 +25,7 @@ LINES = [
     *("import", "set k v", "incr k", "append k v", "copy k t", "expire k 1s", "delete k"),
     *("delete --prefix p", "queue q retry", "init", "render compose", "disk n1 --full"),
     "credentials create d --nodes n1",
-    *("credentials add d n", "credentials replace d n", "credentials revoke d n", "keys add d n"),
+    *("credentials add d n", "credentials replace d n", "credentials revoke d n"),
 ]
 SIGNALLED = """
 import signal, sys

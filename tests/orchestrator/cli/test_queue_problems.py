@@ -4,8 +4,8 @@ import pytest
 
 from orchestrator.cli.commands.inspect.tables import print_queues
 from orchestrator.cli.console import Console
+from raftcache.common.formats.inspect_replies import JobQueue
 from raftcache.monitoring.inspection.topics import Queues
-from raftcache.status import CollectionLength
 
 
 @pytest.mark.parametrize(
@@ -16,8 +16,8 @@ from raftcache.status import CollectionLength
     ],
 )
 def test_the_first_line_says_why_jobs_wait(capsys, has_leader, first_line):
-    celery = CollectionLength(15, b"celery", "list", 300, unserved_ms=95_000)
-    report = Queues("n1", [], [celery], has_leader=has_leader).with_table()
+    celery = JobQueue(15, b"celery", "list", 300, unserved_ms=95_000)
+    report = Queues("n1", [], job_queues=[celery], has_leader=has_leader).with_table()
 
     print_queues(Console("queue", as_json=False), report, 20)
 

@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.cli.dispatch import build_parser, find_command
-from orchestrator.cli.registry import ENTRIES, LISTED
+from orchestrator.cli.registry import LISTED
 from tests.support.shell import run_here
 
 ONLY_FOR_COMPLETION_SCRIPTS = {"words", "line"}
@@ -20,5 +20,5 @@ def test_every_subcommand_is_suggested():
     ]
 
     for verb, word in pairs:
-        if word not in {*ENTRIES, *ONLY_FOR_COMPLETION_SCRIPTS}:
+        if word not in {*LISTED, *ONLY_FOR_COMPLETION_SCRIPTS}:
             assert f"'{verb} {word}'" in run_here(word)[2].replace(" NAME", "")

@@ -87,7 +87,6 @@ def test_a_fault_replaces_the_leader_and_is_undone(verb, cluster):
     failover = inject(cluster)
 
     assert isinstance(failover, Failover)
-    assert failover.failover is failover
     assert failover.leader in set(cluster.nodes) - set(failover.nodes)
     assert len(failover.nodes) == 1
     assert bool(cluster.faults()) == (undo == "heal")

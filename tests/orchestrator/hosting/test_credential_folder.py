@@ -71,7 +71,7 @@ def test_a_folder_with_keys_is_never_overwritten(
 ) -> None:
     before = {path: path.read_bytes() for path in folder.path.iterdir()}
 
-    assert main(["keys", "create", str(folder.path), "--nodes", "n1,n2"]) == 78
+    assert main(["credentials", "create", str(folder.path), "--nodes", "n1,n2"]) == 78
 
     assert "has credentials already" in capsys.readouterr().err
     assert {path: path.read_bytes() for path in folder.path.iterdir()} == before
@@ -114,7 +114,7 @@ def test_the_file_of_a_client_may_have_been_moved(
     folder.add_client("web", "write")
     (folder.path / "client-web.json").unlink()
 
-    assert main(["keys", "replace", str(folder.path), "cluster"]) == 0
+    assert main(["credentials", "replace", str(folder.path), "cluster"]) == 0
     known = read_trusted(folder.path).cluster
     assert f"client-web.json is not here: write this into its `cluster`: {' '.join(known)}" in (
         capsys.readouterr().out
@@ -156,8 +156,8 @@ def interrupt(*_: object) -> None:
 def test_a_revoked_key_is_gone(folder: CredentialFolder, capsys: Captured) -> None:
     folder.add_client("web", "write")
 
-    assert main(["keys", "revoke", str(folder.path), "web"]) == 0
-    assert main(["keys", "revoke", str(folder.path), "web"]) == 64
+    assert main(["credentials", "revoke", str(folder.path), "web"]) == 0
+    assert main(["credentials", "revoke", str(folder.path), "web"]) == 64
 
     assert not (folder.path / "client-web.json").exists()
     assert "web" not in read_trusted(folder.path).clients
@@ -166,7 +166,7 @@ def test_a_revoked_key_is_gone(folder: CredentialFolder, capsys: Captured) -> No
 
 @pytest.mark.parametrize("name", ["../n1", "", "cluster", "a b", ".n1", "n1"])
 def test_names_that_no_node_can_have_are_refused(name: str, folder: CredentialFolder) -> None:
-    assert main(["keys", "add", str(folder.path), name]) == 64
+    assert main(["credentials", "add", str(folder.path), name]) == 64
 
 
 @pytest.mark.parametrize(("mode", "is_allowed"), [(0o600, True), (0o400, True), (0o644, False)])
@@ -267,16 +267,6 @@ def test_secrets_are_not_printed(folder: CredentialFolder) -> None:
     )
 
 
-def test_keys_with_a_prefix_are_still_listed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Captured
-) -> None:
-    """`keys create` without a folder lists the keys that begin with "create"."""
-    monkeypatch.chdir(tmp_path)
-
-    assert main(["keys", "create"]) == 69
-    assert "cluster.yaml" in capsys.readouterr().err
-
-
 def test_the_advice_for_a_key_on_a_read_only_mount_is_not_chmod(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -290,10 +280,7 @@ def test_the_advice_for_a_key_on_a_read_only_mount_is_not_chmod(
     assert "chmod" not in str(caught.value)
 
 
-@pytest.mark.parametrize("word", ["credentials", "keys"])
-def test_both_spellings_manage_credentials_and_name_themselves_in_json(
-    word, tmp_path, capsys
-) -> None:
+def test_the_commands_name_themselves_in_json(tmp_path, capsys) -> None:
     folder = str(tmp_path / "keys")
     for action, *rest in (
         ("create", "--nodes", "n1"),
@@ -302,8 +289,8 @@ def test_both_spellings_manage_credentials_and_name_themselves_in_json(
         ("revoke", "web"),
         ("list",),
     ):
-        assert main([word, action, folder, *rest, "--json"]) == 0
-        assert f'"{word} {action}"' in capsys.readouterr().out
+        assert main(["credentials", action, folder, *rest, "--json"]) == 0
+        assert f'"credentials {action}"' in capsys.readouterr().out
 
 
 def test_credentials_without_an_action_names_the_actions(capsys) -> None:

@@ -6,12 +6,11 @@ import pytest
 
 from orchestrator.admin.faults import DiskFault, LinkFault
 from orchestrator.admin.observe.view import ProcessView, view_of
-from orchestrator.errors import BadConfiguration, UsageError
+from orchestrator.errors import UsageError
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.fault_file import FaultFile, update_faults
 from orchestrator.hosting.folder.state import new_state, save
 from orchestrator.hosting.lifecycle import (
-    disk_control,
     link_control,
     process_control,
     process_faults,
@@ -83,15 +82,3 @@ def test_a_heal_with_an_unknown_node_heals_nothing(paths, state, monkeypatch):
         link_control.heal(paths, ["n1,n9"])
 
     assert FaultFile(paths).faults == before
-
-
-def test_a_paused_node_beside_an_older_release_gets_no_disk_fault(paths, state, monkeypatch):
-    replies = {"n1": {"rules": []}, "n2": {"rules": [], "disk": {}}}
-    statuses = {name: {"role": "follower", "term": 1} for name in replies}
-    processes = dict.fromkeys(state.voters(), ProcessView("paused", pid=3))  # unless they answer
-    view = view_of(state, statuses, processes, supervisor_running=True)
-    monkeypatch.setattr(disk_control, "read_links", lambda _: Mock(view=view, replies=replies))
-
-    disk_control.require_disk_faults(paths, ["n2"])
-    with pytest.raises(BadConfiguration, match="the release on n1 has no faults of disks"):
-        disk_control.require_disk_faults(paths, ["n3"])

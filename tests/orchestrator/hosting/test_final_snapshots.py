@@ -62,10 +62,8 @@ def take(paths, monkeypatch):
     return run
 
 
-@pytest.mark.parametrize(
-    "reply", [SKIPPED, None, {"error": "unsupported"}, {"error": "bad_request"}]
-)
-def test_a_small_silent_or_older_node_is_asked_once(take, reply):
+@pytest.mark.parametrize("reply", [SKIPPED, None])
+def test_a_small_or_silent_node_is_asked_once(take, reply):
     assert take([reply]) == (1, [])
 
 

@@ -38,17 +38,11 @@ def test_other_databases_for_jobs_are_written_but_need_no_reload(paths: Paths) -
     assert written(paths).never_evict == ["redis/15/"]
 
 
-def test_a_gateway_that_cannot_reload_is_restarted_only_for_changed_settings(paths: Paths) -> None:
-    settings = gateway.write_settings(paths, state_of(SPEC), SPEC)
-    report = Report(1, "0.3.0", settings)
-
-    assert not gateway._needs_restart(report, settings)
-    assert gateway._needs_restart(report, msgspec.structs.replace(settings, value_bytes=1))
-
-
 def other_value(value):
     """Return another value of the same type."""
     others = {"refuse": "split", "return": "drop", "token": "off"}
+    if isinstance(value, bool):
+        return not value
     if isinstance(value, str):
         return others.get(value, "127.0.0.2")
     return ("other",) if isinstance(value, tuple | list) else value + 1
@@ -63,14 +57,14 @@ def test_only_a_new_redis_address_or_new_access_restarts_a_gateway_with_tls(
     )
     changes = {field: other_value(getattr(spec, field)) for field in SETTINGS[name].fields}
     changed = msgspec.structs.replace(spec, **changes)
-    report = Report(1, "", gateway.write_settings(paths, state_of(spec), spec), can_reload=True)
+    before = gateway.write_settings(paths, state_of(spec), spec)
 
     wanted = gateway.write_settings(paths, state_of(changed), changed)
 
-    assert gateway._needs_restart(report, wanted) == (
+    assert before.needs_restart_for(wanted) == (
         name in {"gateway.redis", "gateway.plaintext", "users"}
     )
-    assert gateway._needs_restart(report, msgspec.structs.replace(wanted, tls=None))
+    assert before.needs_restart_for(msgspec.structs.replace(wanted, tls=None))
 
 
 def test_refused_settings_are_replaced_by_the_settings_in_force(paths: Paths, monkeypatch) -> None:
@@ -79,7 +73,7 @@ def test_refused_settings_are_replaced_by_the_settings_in_force(paths: Paths, mo
     state = state_of(spec)
     wanted = gateway.write_settings(paths, state, spec)
     modified_ns = paths.settings(GATEWAY).stat().st_mtime_ns
-    report = Report(1, "", before, can_reload=True, refused_ns=modified_ns, refusal="it is in use")
+    report = Report(1, "", before, refused_ns=modified_ns, refusal="it is in use")
     monkeypatch.setattr(gateway, "_read_report", lambda *_: report)
 
     with pytest.raises(BadConfiguration, match="previous settings: it is in use"):

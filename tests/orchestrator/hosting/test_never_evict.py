@@ -11,7 +11,6 @@ from orchestrator.hosting.render.commands import gateway_arguments, node_argumen
 from orchestrator.hosting.standalone.gateway import read_gateway_settings
 from orchestrator.hosting.standalone.options import read_options
 from raftcache.common.formats.redis_databases import job_databases_of
-from raftcache.settings import to_sections
 
 
 def spec_with(value):
@@ -51,7 +50,7 @@ def test_wrong_item_is_refused(value):
 
 
 def test_default_is_none_and_new_files_name_the_last_database():
-    assert "never_evict" not in to_sections(Spec())["cache"]
+    assert Spec().never_evict == ()
     assert job_databases_of(parse_spec(example().encode()).spec.never_evict) == [15]
 
 

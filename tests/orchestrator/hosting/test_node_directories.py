@@ -51,7 +51,7 @@ def test_new_node_gets_the_same_settings_as_the_others(paths) -> None:
     assert new.join.peers == [node.peer for node in state.nodes[:3]]
 
 
-def test_default_settings_have_only_the_fields_that_the_first_release_reads() -> None:
+def test_default_settings_have_only_the_fields_that_the_previous_release_reads() -> None:
     """Its nodes refuse other fields, so a new setting is declared with `omit_default`."""
     assert {name: list(fields) for name, fields in to_sections(Spec()).items()} == {
         "raft": [
@@ -59,10 +59,17 @@ def test_default_settings_have_only_the_fields_that_the_first_release_reads() ->
             "election_timeout_min_ms",
             "election_timeout_max_ms",
             "detect_disconnects",
+            "read_lease",
         ],
-        "storage": ["durability", "segment_bytes", "snapshot_wal_bytes", "snapshots_kept"],
-        "limits": ["value_bytes", "request_bytes", "clients"],
-        "cache": ["max_bytes", "eviction"],
+        "storage": [
+            "durability",
+            "segment_bytes",
+            "snapshot_wal_bytes",
+            "snapshots_kept",
+            "quick_start",
+        ],
+        "limits": ["value_bytes", "request_bytes", "clients", "history_bytes"],
+        "cache": ["max_bytes", "eviction", "never_evict", "max_job_percent"],
         "chaos": ["enabled"],
     }
 

@@ -444,15 +444,6 @@ def test_kinds_are_found_in_whichever_case_they_are_written() -> None:
     assert {"AppendEntries", "ForwardedRequest", "Answer", "InstallSnapshot"} < set(KINDS)
 
 
-def test_the_released_name_of_forwarded_requests_is_accepted() -> None:
-    raw = msgspec.json.encode([{"peer": "n2", "direction": "in", "types": ["HandedOn", "Answer"]}])
-
-    [found] = rules_of(msgspec.Raw(raw), json=True)
-
-    assert found.types == ("ForwardedRequest", "Answer")
-    assert kind_named("handedon") == "ForwardedRequest"
-
-
 def test_is_cut_is_true_only_for_total_loss_on_the_link() -> None:
     assert World(rule(drop=1.0)).faults.is_cut(PEER)
     assert World(rule("in", drop=1.0)).faults.is_cut(PEER)

@@ -155,17 +155,6 @@ def test_bad_values_change_nothing(shell):
 
 @pytest.mark.usefixtures("cluster")
 def test_a_fault_without_effect_is_refused(shell, monkeypatch):
-    read_links = disk_control.read_links
-
-    def from_older_nodes(*arguments):
-        network = read_links(*arguments)
-        network.replies["n1"] = {"ok": True, "rules": []}
-        return network
-
-    monkeypatch.setattr(disk_control, "read_links", from_older_nodes)
-    err = shell("disk", "all", "--full")[2]
-    assert "the release on n1" in err
-    assert "status   shows how to upgrade" in err
     monkeypatch.setattr(disk_control, "MEMORY", "fsync")
     assert "durability: memory" in shell("disk", "n2", "--full")[2]
     assert not shell.document("faults")["disks"]

@@ -2,8 +2,7 @@
 
 import pytest
 
-from orchestrator.admin.data import collection_reader, importer
-from orchestrator.admin.data.redis_copy import procedures
+from orchestrator.admin.data import collection_reader
 from orchestrator.admin.data.redis_copy.server import RedisServer
 from raftcache.store.collections.actions import NAME_BYTES_MAX
 
@@ -124,21 +123,6 @@ def test_commands_for_redis_6_0_build_the_same_consumers(shell, source, target, 
 
     # Unlike this server, Redis 6.0 has no counters that could differ.
     assert problem["subjects"][0]["detail"] == "different counters of the stream"
-
-
-def test_cluster_without_groups_gets_only_entries(shell, source, tmp_path, monkeypatch):
-    source.run(*QUEUE, "XGROUP CREATE t g $ MKSTREAM", "XADD trimmed MAXLEN 0 1-0 f 1")
-    path = str(tmp_path / "keys.jsonl")
-    shell.document("import", source.url)
-    shell.document("export", path)
-    for module in (importer, procedures):
-        monkeypatch.setattr(module, "accepts_groups", lambda _client: False)
-
-    assert "upgrade all nodes" in shell("import", path)[2]
-    expected = {"consumer_group": ["s", "t"], "unused_stream": ["t"]}
-    assert problems(shell.document("import", source.url, code=1)) == expected
-    predicted = problems(shell.document("import", source.url, "--dry-run", code=1))
-    assert {code: predicted.get(code) for code in expected} == expected
 
 
 def test_entry_that_xnack_has_released_can_be_claimed_at_once(shell, source, target, monkeypatch):

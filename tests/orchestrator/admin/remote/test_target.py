@@ -11,7 +11,7 @@ import pytest
 from orchestrator.cli.command import CommandCall
 from orchestrator.cli.console import Console
 from orchestrator.cli.dispatch import build_parser, find_command, run
-from orchestrator.cli.registry import ENTRIES, WITH_ENDPOINTS
+from orchestrator.cli.registry import LISTED, WITH_ENDPOINTS
 from orchestrator.cli.target import require_remote_command, without_local_commands
 from orchestrator.errors import TryAgain, UsageError
 from orchestrator.hosting.config.spec import Spec
@@ -86,7 +86,7 @@ def test_warning_names_the_cluster_used_if_the_variable_names_another(
     assert "cluster.yaml, not that of RAFTCACHE_ENDPOINTS" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("verb", sorted(set(ENTRIES) - WITH_ENDPOINTS))
+@pytest.mark.parametrize("verb", sorted(set(LISTED) - WITH_ENDPOINTS))
 def test_other_commands_say_that_they_are_for_this_host(verb: str) -> None:
     options = argparse.Namespace(endpoints=(OTHER,), file=None, state=None)
 

@@ -6,11 +6,10 @@ import pytest
 
 from orchestrator.cli.commands.top.screen import KEYS, Screen
 from orchestrator.cli.commands.top.usage import Usage
-from raftcache.common.formats.inspect_replies import KeyCount, QueueInfo, QueueName
+from raftcache.common.formats.inspect_replies import JobQueue, KeyCount, QueueInfo, QueueName
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.monitoring.health.load import Load, LoadStats
 from raftcache.monitoring.inspection.topics import Clients, ClientSession, Hot, Place, Queues
-from raftcache.status import CollectionLength
 from tests.raftcache.monitoring.health.clusters import judged, names
 
 BUSY = {"operations": 1234567.0, "reads": 1234000.0, "writes": 567.0, "p99_ms": 1234.5}
@@ -23,7 +22,7 @@ USAGE = Usage(
             QueueInfo(name, b"", b"", 1_200, 0, 4, failed, None, [], has_more_reasons=False)
             for name, failed in [*((b"q%d" % number, 0) for number in range(50)), (b"mail", 17)]
         ],
-        [CollectionLength(15, b"celery", "list", 5_000)],
+        job_queues=[JobQueue(15, b"celery", "list", 5_000)],
     ).with_table(),
     Clients(
         [
@@ -143,9 +142,11 @@ def test_the_help_explains_every_key():
 
 def test_the_screen_begins_with_the_problems_of_users():
     health = judged(3, n1={"alarms": ["over_quota: the cache is full"]})
-    celery = CollectionLength(15, b"celery", "list", 300, unserved_ms=95_000)
+    celery = JobQueue(15, b"celery", "list", 300, unserved_ms=95_000)
 
-    first, second, *_ = shown(health, usage=Usage(Queues("n1", [], [celery]).with_table()))
+    first, second, *_ = shown(
+        health, usage=Usage(Queues("n1", [], job_queues=[celery]).with_table())
+    )
 
     assert first == "writes are refused: the cache is full; celery: 300 jobs, no job taken for 95 s"
     assert second.startswith("demo: degraded, n1 leads")
@@ -153,9 +154,11 @@ def test_the_screen_begins_with_the_problems_of_users():
 
 @pytest.mark.parametrize("events", [[], ["event"]])
 def test_empty_panels_leave_their_room_to_the_queues(events):
-    lists = [CollectionLength(15, b"q%d" % n, "list", 9, unserved_ms=95_000) for n in range(4)]
+    lists = [JobQueue(15, b"q%d" % n, "list", 9, unserved_ms=95_000) for n in range(4)]
     usage = Usage(
-        Queues("n1", [], lists).with_table(), Clients([], [], {}), Hot(1, 0, 0, [], [], {})
+        Queues("n1", [], job_queues=lists).with_table(),
+        Clients([], [], {}),
+        Hot(1, 0, 0, [], [], {}),
     )
 
     lines = shown(judged(4), usage=usage, events=events)

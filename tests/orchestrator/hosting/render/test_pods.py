@@ -50,7 +50,7 @@ def pods(tmp_path, running):
         pytest.skip("a mount namespace needs root and the command `unshare`")
     commands = kubernetes_commands(render_kubernetes(Spec()))
     names = ",".join(command.host.partition(".")[0] for command in commands)
-    assert main(["keys", "create", str(tmp_path / "keys"), "--nodes", names]) == 0
+    assert main(["credentials", "create", str(tmp_path / "keys"), "--nodes", names]) == 0
     image = tmp_path / "image"
     image.mkdir()
     (image / "raftcache").write_text(

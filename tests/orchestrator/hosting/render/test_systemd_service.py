@@ -32,7 +32,7 @@ def host(tmp_path, request):
 
 def _install_service(root, folder, hosts):
     machine.run_outside("useradd", "--root", root, "--system", "--user-group", "raftcache")
-    assert main(["keys", "create", str(folder / "keys"), "--nodes", "n1"]) == 0
+    assert main(["credentials", "create", str(folder / "keys"), "--nodes", "n1"]) == 0
     files = render_systemd(Spec(hosts=hosts))
     (root / "etc/hosts").write_text("127.0.0.1 localhost n1.example\n")
     (root / "etc/systemd/system/raftcache.service").write_text(files["raftcache.service"])

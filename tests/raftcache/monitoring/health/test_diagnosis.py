@@ -219,17 +219,17 @@ def test_added_voters_that_an_outdated_node_has_missed_are_counted(state, comman
         (log_deleted(["wal"], ""), "n2", "restart n2", False),
         (log_deleted(["wal"], ""), "n2 n3", "restart n2,n3", True),
         (log_deleted(["wal"], "the disk is full"), "n1", "", True),
-        ("log_deleted: wal is missing or truncated", "n1", "replace n1", False),
     ],
 )
 def test_a_node_without_its_files_is_restarted_if_it_can_store_them(
     alarm, names, command, is_refused
 ):
     roles = {"n1": "leader", "n2": "follower", "n3": "follower"}
+    lost = {"alarms": [alarm], "repair_failed": "the disk is full" in alarm}
 
     health = health_of(
         *(
-            answering(name, role=role, alarms=[alarm] if name in names else [])
+            answering(name, role=role, **(lost if name in names else {}))
             for name, role in roles.items()
         )
     )
@@ -305,7 +305,6 @@ def test_a_missing_majority_has_a_reason_and_the_fewest_commands(changes, reason
         (3, {"n1": LOST_BY_N2, "n3": "damaged"}, "restart n1"),
         (3, {"n2": NO_SNAPSHOT, "n3": "damaged"}, "replace n3"),
         (3, {"n2": {"joins": True}, "n3": "damaged"}, "replace n3"),
-        (2, {"n2": {"alarms": ["log_deleted: wal is missing or truncated"]}}, ""),
         (5, {"n2": "damaged", "n3": "killed"}, "start n3"),
         (5, {"n2": "damaged", "n3": "crashing"}, "replace n2"),
         (
@@ -357,7 +356,7 @@ def test_the_advice_on_lost_files_does_not_depend_on_the_text_of_the_alarm(failu
 def test_no_repair_is_advised_that_cannot_work():
     alarms = [log_deleted(["wal"], "the disk is full"), snapshot_lost(4)]
 
-    assert not diagnosed(3, n2={"alarms": alarms}).advice()
+    assert not diagnosed(3, n2={"alarms": alarms, "repair_failed": True}).advice()
     assert not diagnosed(3, is_local=False, n1=LOST_BY_N2).advice()
 
 

@@ -12,6 +12,12 @@ ALMOST_FULL = alarms.jobs_almost_full(80, "database 15")
 NO_ROOM = "no room for the next snapshot"
 
 
+def raising(*raised):
+    """Return the fields of the status of a node with these alarms."""
+    disk = {"is_full": alarms.DISK_FULL in raised, "is_short": alarms.DISK_SHORT in raised}
+    return {"alarms": list(raised), "disk": disk}
+
+
 @pytest.mark.parametrize(
     ("raised", "problems"),
     [
@@ -35,11 +41,11 @@ NO_ROOM = "no room for the next snapshot"
     ],
 )
 def test_the_problems_of_users_are_named_although_a_node_is_down(raised, problems):
-    assert judged(3, n1={"alarms": raised}, n2="killed").problems == problems
+    assert judged(3, n1=raising(*raised), n2="killed").problems == problems
 
 
 def test_a_full_disk_refuses_writes_only_at_the_leader():
-    full = {"alarms": [alarms.DISK_FULL]}
+    full = raising(alarms.DISK_FULL)
 
     assert judged(3, n2=full).problems == ()
     assert judged(3, n1=full).problems == (
@@ -52,7 +58,7 @@ def test_a_full_disk_refuses_writes_only_at_the_leader():
 @pytest.mark.parametrize("full_nodes", [["n1"], ["n1", "n2", "n3"]])
 def test_workers_wait_if_the_leader_of_job_databases_lacks_disk_space(alarm, full_nodes):
     def problems(names, never_evict):
-        full = {"alarms": [alarm], "settings": {"never_evict": never_evict}}
+        full = {**raising(alarm), "settings": {"never_evict": never_evict}}
         return judged(3, **dict.fromkeys(names, full)).problems
 
     assert problems(full_nodes, ["redis/15/"])[1:] == ("writes of job workers wait for disk space",)
@@ -64,7 +70,7 @@ def test_workers_wait_if_the_leader_of_job_databases_lacks_disk_space(alarm, ful
 def test_the_workers_of_known_libraries_wait_for_disk_space_in_any_database(systems, waits):
     jobs = {"unprotected": [{"database": 0, "systems": systems}]}
 
-    problems = judged(3, n1={"alarms": [alarms.DISK_FULL], "jobs": jobs}).problems
+    problems = judged(3, n1={**raising(alarms.DISK_FULL), "jobs": jobs}).problems
 
     assert ("writes of job workers wait for disk space" in problems) == waits
 

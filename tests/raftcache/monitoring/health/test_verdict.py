@@ -187,7 +187,7 @@ def test_any_nodes_of_the_stated_number_may_fail_whatever_is_cut(count):
         ({"leader": None}, "behind", "no leader"),
         ({"role": "joining", "leader": None}, "behind", "joining"),
         ({"role": "removed"}, "removed", "removed"),
-        ({"alarms": ["no_space: the disk is full"]}, "ready", ""),
+        ({"alarms": ["no_space: the disk is full"], "disk": {"is_full": True}}, "ready", ""),
     ],
 )
 def test_a_node_that_cannot_store_writes_is_no_reserve(change, condition, label):

@@ -105,7 +105,6 @@ def test_the_summary_does_not_repeat_the_disks_that_stop_writes():
     assert judged(3, n2=behind, n3=behind).summary.endswith("1 of 3 nodes are ready")
 
 
-@pytest.mark.parametrize("reason", [None, "replay"], ids=["present", "0.9.0"])
 @pytest.mark.parametrize(
     ("follower", "problem"),
     [
@@ -113,8 +112,8 @@ def test_the_summary_does_not_repeat_the_disks_that_stop_writes():
         ("slow", "requests wait until a majority has stored the log of n1"),
     ],
 )
-def test_an_uncommitted_first_entry_is_no_replay(reason, follower, problem):
-    leader = {"caught_up": False, "last_index": 51, "requests_wait_for": reason}
+def test_an_uncommitted_first_entry_is_no_replay(follower, problem):
+    leader = {"caught_up": False, "last_index": 51}
 
     health = judged(3, n1=leader, n2=FAULTS[follower], n3="killed")
 

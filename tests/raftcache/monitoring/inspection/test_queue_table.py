@@ -4,6 +4,7 @@ import pytest
 
 from raftcache.common.formats.inspect_replies import GroupInfo, JobQueue, QueueInfo
 from raftcache.common.formats.job_keys import COUNTER, DATA, JOBS, encode_state, job_key
+from raftcache.job_systems.queues import needs_workers
 from raftcache.monitoring.inspection.queue_table import STALLED_MS, problems_in, rows_of
 from raftcache.status import CollectionLength
 
@@ -13,7 +14,8 @@ MAIL = b"queue/mail/"
 
 
 def redis_list(key=b"celery", length=300, database=15, unserved_ms=95_000, **fields):
-    return CollectionLength(database, key, "list", length, unserved_ms=unserved_ms, **fields)
+    fields = {"unserved_ms": unserved_ms, "needs_workers": needs_workers(key, "list"), **fields}
+    return CollectionLength(database, key, "list", length, **fields)
 
 
 def with_workers(count):

@@ -123,7 +123,9 @@ def test_served_keys_displace_only_the_keys_of_their_database():
 
 def test_only_queues_have_the_metric_of_the_alert():
     longest = [
-        CollectionLength(15, b"celery", "list", 410, waiting_workers=0, unserved_ms=700_000),
+        CollectionLength(
+            15, b"celery", "list", 410, waiting_workers=0, unserved_ms=700_000, needs_workers=True
+        ),
         CollectionLength(15, b"schedule", "zset", 9, unserved_ms=800_000),
     ]
 
