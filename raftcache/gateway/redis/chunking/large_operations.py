@@ -116,10 +116,10 @@ async def _remove_range(transaction: PieceExecutor, operation: Operation) -> Res
         removed += result.get("count", 0)
         if not result.get("more"):
             return result | {"count": removed}
-        action = remaining_removal(action, result["count"])
+        action = _remaining_removal(action, result["count"])
 
 
-def remaining_removal(action: RemoveRange, count: int) -> RemoveRange:
+def _remaining_removal(action: RemoveRange, count: int) -> RemoveRange:
     """Return the action that continues a range removal after ``count`` removed elements."""
     ranks = action.selection
     if not isinstance(ranks, Ranks):

@@ -88,6 +88,9 @@ class GroupRun:
         group = self._group
         if isinstance(ending, (Stopped, Escalated)) and self._position:
             del group[self._position :]
+        elif isinstance(ending, Escalated) and (refusal := group[0].refusal):
+            reason = f"it is too large for one request, and a large transaction failed: {refusal}"
+            _stop(group, 0, StoppedError(reason))
         elif isinstance(ending, Escalated):
             group[0].leave_scheduler(ending)
         elif isinstance(ending, Stopped):

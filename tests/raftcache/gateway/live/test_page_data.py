@@ -259,21 +259,18 @@ def test_a_late_write_does_not_replace_a_later_one(running, cache):
     assert cache.get(f"{opened['prefix']}01") == b"%d" % (proof.KEYS + 1)
 
 
-@pytest.mark.parametrize("is_upgraded", [True, False])
-def test_a_session_has_the_name_of_the_gateway_if_the_nodes_accept_it(is_upgraded):
+def test_a_session_has_the_name_of_the_gateway():
     names = []
 
     def opens(_node, request):
         if request["op"] == "session_open":
-            if "client" in request and not is_upgraded:
-                return refusal("unsupported")
             names.append(request.get("client"))
         return {"session": 7}
 
     with FakeNode(opens) as node, Running([node.endpoint], timeout_ms=20_000) as running:
         post(running, "open")
 
-    assert set(names) == {client_name() if is_upgraded else None}
+    assert set(names) == {client_name()}
 
 
 @pytest.mark.parametrize(

@@ -2,11 +2,8 @@
 
 import pytest
 
-from raftcache.store.model.commands import CollectionWrite
 from tests.support.effort import scaled
-from tests.support.memory_node import MemoryNode
-from tests.support.redis_gateway import RedisGateway, Wire
-from tests.support.waiting import wait_until
+from tests.support.redis_gateway import Wire
 
 from .comparison import Comparison
 from .random_collections import FORMS_BY_TYPE, RandomCollections
@@ -54,22 +51,3 @@ def test_watch_notices_the_same_changes_as_in_redis(gateway, real_redis, start):
 
     for change in CHANGES[start].replace("\n", ";").split(";"):
         assert replies(gateway.redis_port, change) == replies(real_redis, change), change
-
-
-@pytest.mark.parametrize(
-    "command", ["LPUSH l a", "LRANGE l 0 -1", "HGET h a", "HSCAN h 0", "LPOP l 20000"]
-)
-def test_a_command_asks_for_the_upgrade_until_all_nodes_have_it(command):
-    commands = [["SET", "a", 1], command.split(), ["GETSET", "a", 2], ["GETDEL", "a"]]
-    with (
-        MemoryNode(CollectionWrite.since - 1) as node,
-        RedisGateway([node.endpoint]) as gateway,
-        gateway.wire() as wire,
-    ):
-        first, refusal, *others = wire.ask_all(commands)
-        node.upgrade()
-        wait_until(lambda: not wire.ask(*command.split()).startswith(b"-"))
-
-    assert refusal.startswith(b"-ERR")
-    assert b"upgrade" in refusal
-    assert [first, *others] == [b"+OK\r\n", b"$1\r\n1\r\n", b"$1\r\n2\r\n"]

@@ -30,6 +30,16 @@ def test_a_command_that_fails_says_whether_a_part_was_applied(cluster, results, 
     assert (failed[: len(start)], count) == (start, b":1\r\n")
 
 
+@pytest.mark.parametrize("text", ["LPUSH new a", "LRANGE new 0 -1", "XGROUP CREATE new g $"])
+def test_a_command_that_the_nodes_do_not_support_fails_alone_with_their_advice(cluster, text):
+    cluster.answer(mentions("new"), refusal("unsupported", message="upgrade all nodes"))
+
+    first, refused, last = run(cluster.wire, f"INCR a; {text}; INCR a")
+
+    assert (first, last) == (b":1\r\n", b":2\r\n")
+    assert refused.startswith(b"-ERR unsupported: upgrade all nodes")
+
+
 def test_a_result_that_the_gateway_cannot_read_fails_only_its_command(cluster):
     cluster.answer(is_write, {"results": [{"ok": True}, {"ok": True, "value": 1}]})
 

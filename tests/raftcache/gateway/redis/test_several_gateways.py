@@ -123,20 +123,6 @@ def test_sharing_writes_nothing_and_needs_only_the_role_read(node, connect):
 
 
 @pytest.mark.slow
-@needs_lua
-def test_with_nodes_of_an_earlier_release_each_gateway_has_its_own(connect):
-    store = Store(lambda one: refusal("bad_request") if one["op"].startswith("redis_") else None)
-    with FakeNode(store) as old:
-        client = connect([old.endpoint])
-        client.mset(dict.fromkeys(NAMES, 1))
-
-        assert scan_in_turns([client]) == NAMES
-        assert client.script_exists(client.script_load(SCRIPT)) == [True]
-        assert client.script_flush()
-        assert client.script_exists(DIGEST) == [False]
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "command", [("SCAN", 0, "COUNT", 1), ("SCRIPT", "LOAD", SCRIPT), ("INFO",)]
 )

@@ -13,7 +13,6 @@ from raftcache.gateway.redis.commands.expiry import UNITS
 from raftcache.gateway.redis.commands.table import COMMANDS
 from raftcache.gateway.redis.scripts.messages import SMALL_CALLS
 from raftcache.limits import HOLD_MS_MAX
-from tests.support.fake_node import refusal
 from tests.support.notifications import event, received, subscribe
 from tests.support.redis_cluster import (
     COMMAND_SECONDS,
@@ -364,16 +363,6 @@ def test_late_reply_to_begin_does_not_shorten_a_time_to_live(cluster):
 
     # The node's time has stood still, so the delay of the last reply must not be subtracted.
     assert int(wire.ask("TTL", "k")[1:]) > TTL_SECONDS - cluster.ahead_seconds
-
-
-def test_retry_omits_its_wait_for_nodes_that_refuse_the_field(cluster):
-    wire = cluster.connect(JOBS)
-    message = "unknown field `waited_ms` of `group`: nothing was done"
-    cluster.answer(lambda request: "waited_ms" in request, refusal("unsupported", message=message))
-    text = with_time("SET k v PXAT {}", TTL_SECONDS)
-
-    assert run_after_a_wait(cluster, wire, lost_request, text) == [OK]
-    assert any("waited_ms" in request for request in cluster.node.requests)
 
 
 @pytest.mark.parametrize(

@@ -85,8 +85,8 @@ def test_with_the_setting_a_call_runs_key_by_key(cluster, call):
 
 @pytest.mark.parametrize("call", CALLS)
 @pytest.mark.usefixtures("_too_large_for_a_request")
-def test_a_call_is_refused_if_the_nodes_are_too_old_for_large_transactions(cluster, call):
-    cluster.refuse(is_step, "unsupported")
+def test_a_call_is_refused_if_the_nodes_find_it_too_large(cluster, call):
+    cluster.refuse(is_step, "too_large")
 
     assert names_both_ways_out(run(cluster.wire, CALLS[call](NAMES[:-1]))[-1])
     assert count_old(cluster) == LIMIT + 1
@@ -103,7 +103,7 @@ def test_on_a_full_disk_only_deletions_run_key_by_key(cluster, call, monkeypatch
     assert count_old(cluster) == (0 if deletes else LIMIT + 1)
 
 
-@pytest.mark.parametrize("code", ["no_space", "forbidden", "unsupported"])
+@pytest.mark.parametrize("code", ["no_space", "forbidden"])
 @pytest.mark.usefixtures("_too_large_for_a_request")
 def test_large_reads_work_without_large_transactions(cluster, code):
     cluster.refuse(is_step, code)

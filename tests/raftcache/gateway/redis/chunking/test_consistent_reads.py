@@ -107,7 +107,7 @@ def test_keys_ends_even_if_flushes_abort_all_its_transactions(cluster):
     assert cluster.wire.ask("KEYS", "*") == command(*NAMES)
 
 
-@pytest.mark.parametrize("code", ["forbidden", "no_space", "unsupported"])
+@pytest.mark.parametrize("code", ["forbidden", "no_space"])
 def test_keys_ends_if_the_nodes_refuse_transactions(cluster, code):
     commit(cluster, setting(NAMES))
     before_each_read(cluster, lambda _number: commit(cluster, setting(NAMES)))

@@ -3,6 +3,7 @@
 import pytest
 
 from raftcache.gateway.redis.chunking import atomic
+from tests.support.fake_node import refusal
 from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, read, run, send
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
@@ -100,11 +101,11 @@ def test_full_cache_aborts_the_transaction(cluster, step):
     assert cluster.names == []
 
 
-def test_old_nodes_get_one_request_if_possible_and_otherwise_the_error_names_the_upgrade(cluster):
-    cluster.refuse(is_step("begin"), "unsupported")
+def test_without_large_transactions_a_write_is_one_request_if_possible(cluster):
+    cluster.answer(is_step("begin"), refusal("no_space", message="the disk is full"))
     cluster.wire.send(large_zadd(10_001) + large_zadd(10_000))
 
-    assert b"needs command version 8 on every node" in cluster.wire.read()
+    assert b"the disk is full" in cluster.wire.read()
     assert cluster.wire.read() == b":10000\r\n"
 
 
@@ -229,15 +230,6 @@ def test_memory_is_reserved_before_the_commit(cluster, monkeypatch):
     [transaction] = open_transactions(cluster).values()
     assert transaction.reserved == transaction.growth
     cluster.recover()
-    assert cluster.wire.read() == b"*1\r\n:3000\r\n"
-
-
-@pytest.mark.parametrize("error", ["unsupported", "bad_request"])
-def test_transaction_commits_on_nodes_that_lack_the_step_reserve(cluster, error):
-    refusal = {"ok": False, "error": error, "message": "unknown step", "applied": "no"}
-    cluster.store.refuse = lambda request: refusal if is_step("reserve")(request) else None
-    send_large(cluster.wire)
-
     assert cluster.wire.read() == b"*1\r\n:3000\r\n"
 
 

@@ -44,11 +44,11 @@ def native(endpoints):
 
 @pytest.fixture
 def key_by_key(monkeypatch):
-    """Let no large transaction begin, as during an upgrade, and allow writes to be split."""
+    """Let no large transaction begin, as on a full disk, and allow writes to be split."""
     write_keys = key_writes.write_keys
 
     async def refuse(*_arguments, **_options):
-        raise errors.Unsupported("the nodes are too old")
+        raise errors.NoSpace("the disk is full")
 
     monkeypatch.setattr(large_transactions, "run", refuse)
     monkeypatch.setattr(key_writes, "write_keys", lambda *a, **_: write_keys(*a, may_split=True))

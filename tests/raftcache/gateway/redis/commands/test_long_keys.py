@@ -11,9 +11,8 @@ from tests.support.waiting import BOUND_S
 
 
 @pytest.fixture
-def r(request):
-    """Return a client of a cluster at the version of the parameter."""
-    with MemoryNode(request.param) as node, RedisGateway([node.endpoint]) as running:
+def r():
+    with MemoryNode() as node, RedisGateway([node.endpoint]) as running:
         with Client([node.endpoint], timeout=BOUND_S) as native:
             native.session()
         with redis.Redis.from_url(f"{running.redis_url}/15", socket_timeout=BOUND_S) as client:
@@ -31,7 +30,6 @@ def assert_is_a_miss(r, key):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("r", [6], indirect=True)
 @needs_lua
 def test_a_key_of_2_kib_works(r):
     key, other = b"k" * 2_048, b"o" * 2_048
@@ -43,7 +41,6 @@ def test_a_key_of_2_kib_works(r):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("r", [6], indirect=True)
 @pytest.mark.parametrize("length", [2_296, 100_000])
 @needs_lua
 def test_a_key_that_is_too_long_is_a_miss(r, length):
@@ -59,8 +56,3 @@ def test_a_key_that_is_too_long_is_a_miss(r, length):
     for write in (r.set, r.incr, r.append):
         with pytest.raises(redis.ResponseError, match="the limit is 2295"):
             write(key, 1)
-
-
-@pytest.mark.parametrize("r", [5], indirect=True)
-def test_a_long_key_is_a_miss_until_all_nodes_are_upgraded(r):
-    assert_is_a_miss(r, b"k" * 2_048)

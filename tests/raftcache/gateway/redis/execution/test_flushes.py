@@ -9,9 +9,9 @@ import redis
 
 from raftcache import Client, errors
 from raftcache.client.requests import clearing
+from raftcache.common.formats.job_keys import COUNTER
 from raftcache.gateway.redis.commands import listing
 from raftcache.store import machine
-from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.memory_node import MemoryNode
 from tests.support.redis_gateway import RedisGateway, command, intercept_requests
 from tests.support.waiting import BOUND_S, async_wait_until, wait_until
@@ -20,20 +20,12 @@ OK = b"+OK\r\n"
 OLD = {b"old:%02d" % number: b"41" for number in range(30)}
 
 
-with_older_nodes = pytest.mark.parametrize("node", [5, 6], indirect=True)
-with_all_nodes = pytest.mark.parametrize("node", [5, 6, COMMAND_VERSION], indirect=True)
-
-
-@pytest.fixture(params=[COMMAND_VERSION])
-def node(request, monkeypatch):
-    """Return a node that can delete at most 10 keys in one range deletion.
-
-    If the node has an older command version, the gateway flushes in chunks of 4 keys.
-    """
+@pytest.fixture
+def node(monkeypatch):
+    """Return a node that can delete at most 10 keys in one range deletion."""
     monkeypatch.setattr(machine, "DELETED_MAX", 10)
     monkeypatch.setattr(machine, "FREED_MAX", 1)
-    monkeypatch.setattr(clearing, "PAGE_KEYS", 4)
-    with MemoryNode(request.param) as running:
+    with MemoryNode() as running:
         yield running
 
 
@@ -44,6 +36,19 @@ def native(node):
         database = client.namespace("redis/0/")
         database.set_many(OLD)
         yield database
+
+
+@pytest.fixture
+def in_parts(native, monkeypatch):
+    """Add more keys of work queues than a flush may delete, so it runs in chunks of 4 keys."""
+    monkeypatch.setattr(clearing, "PAGE_KEYS", 4)
+    native.set_many({b"queue%d%b" % (number, COUNTER): b"1" for number in range(11)})
+
+
+@pytest.fixture(params=["at once", "in parts"])
+def both_ways(request):
+    if request.param == "in parts":
+        request.getfixturevalue("in_parts")
 
 
 @pytest.fixture
@@ -102,7 +107,7 @@ def finish(control, native, expected):
     wait_until(lambda: native.get_many([*OLD, *expected]) == expected)
 
 
-@with_all_nodes
+@pytest.mark.usefixtures("both_ways")
 @pytest.mark.parametrize("flush", ["FLUSHDB", "FLUSHALL", "FLUSHDB ASYNC"])
 def test_later_commands_see_no_old_key_but_bound_ones(gateway, native, r, flush):
     native.set_many({"a~pinned": b"", "old:00": b""})
@@ -144,20 +149,7 @@ def test_keys_lists_no_part_of_a_database_that_is_flushed_meanwhile(
         assert wire.read() == b"*1\r\n$3\r\nnew\r\n"
 
 
-def test_nodes_that_refuse_the_option_of_a_flush_get_deletions(node, native, monkeypatch):
-    async def as_released(request):
-        deletions = request.fields.get("do", ())
-        if any("flush" in deletion for deletion in deletions):
-            return {"results": [{"ok": False, "error": "unsupported", "message": ""}]}
-        return await request.send()
-
-    intercept_requests(monkeypatch, as_released)
-    with RedisGateway([node.endpoint]) as gateway, gateway.wire() as wire:
-        assert wire.ask("FLUSHDB") == OK
-    assert native.count() == 0
-
-
-@with_all_nodes
+@pytest.mark.usefixtures("both_ways")
 def test_only_a_watch_from_before_the_flush_fails(gateway, r):
     with gateway.wire() as before, gateway.wire() as after:
         assert before.ask("WATCH", "old:29") == OK
@@ -168,7 +160,7 @@ def test_only_a_watch_from_before_the_flush_fails(gateway, r):
         assert after.ask_all([["FLUSHDB"], ["MULTI"], ["EXEC"]])[2] == b"*0\r\n"
 
 
-@with_older_nodes
+@pytest.mark.usefixtures("in_parts")
 def test_parts_go_on_without_the_client_and_spare_later_writes(gateway, control, native, r):
     control.holds = has_operation("delete")
     give_up(gateway, control, "FLUSHDB")
@@ -179,7 +171,7 @@ def test_parts_go_on_without_the_client_and_spare_later_writes(gateway, control,
     finish(control, native, later)
 
 
-@with_older_nodes
+@pytest.mark.usefixtures("in_parts")
 def test_an_interrupted_flush_in_parts_says_so(gateway, control):
     control.fails = lambda _op, fields: "after" in fields and errors.NoLeader("none")
 

@@ -9,10 +9,6 @@ from raftcache.gateway.redis.jobs.connected_workers import ConnectedWorkers, Sou
 from raftcache.job_systems.queues import REPORTED_BYTES_MAX
 from raftcache.operations import REDIS_ENTRIES_MAX
 from raftcache.store.collections.actions import Pop, Push
-from tests.support.fake_node import FakeNode, refusal
-from tests.support.gateway import Store
-from tests.support.redis_gateway import RedisGateway
-from tests.support.waiting import wait_until
 
 
 def new_caller():
@@ -49,17 +45,3 @@ def test_merged_scripts_count_unless_a_producer_may_be_among_them(actions, count
     workers.note_scripts(scripts, [{**write, "action": action} for action in actions])
 
     assert workers.count() == counts
-
-
-@pytest.mark.slow
-def test_an_older_node_gets_the_report_without_the_connected_workers():
-    accepted = []
-
-    def refuse_new_field(request):
-        if "connected" in request:
-            return refusal("unsupported")
-        accepted.append(request["op"])
-        return None
-
-    with FakeNode(Store(refuse_new_field)) as node, RedisGateway([node.endpoint]):
-        wait_until(lambda: "redis_workers" in accepted, "the report is repeated")

@@ -27,10 +27,7 @@ WRITES = {
     "large script": (f"{PUSH_SCRIPT} 3000", 3_000),
 }
 """Each form of a write, and how many elements it adds."""
-FULL_DISKS = {
-    "this release": refusal("no_space", "no", has_job_reserve=True),
-    "1.0.0": refusal("no_space", "no"),
-}
+FULL_DISK = refusal("no_space", "no")
 """What nodes reply if a disk is full."""
 INCREMENTS = {
     "command": "HINCRBY counts count 1",
@@ -95,16 +92,13 @@ def test_every_form_of_a_producers_write_is_refused(cluster, wire, form):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("form", WRITES)
-@pytest.mark.parametrize(
-    ("nodes", "is_refused"),
-    [("this release", adds_line), ("this release", is_write), ("1.0.0", adds_line)],
-)
-def test_every_form_of_a_workers_write_waits_for_disk_space(cluster, wire, form, nodes, is_refused):
+@pytest.mark.parametrize("is_refused", [adds_line, is_write])
+def test_every_form_of_a_workers_write_waits_for_disk_space(cluster, wire, form, is_refused):
     """A full log refuses all writes. Before that, a node refuses only new data."""
     run(wire, "LPOP queue")
     write, count = WRITES[form]
     cluster.forget_requests()
-    cluster.answer(is_refused, FULL_DISKS[nodes])
+    cluster.answer(is_refused, FULL_DISK)
     send(wire, write)
     wait_until(lambda: sum(map(is_refused, cluster.writes)) > 4, "the write is retried")
 
@@ -116,9 +110,8 @@ def test_every_form_of_a_workers_write_waits_for_disk_space(cluster, wire, form,
 
 @pytest.mark.slow
 @pytest.mark.parametrize("form", WRITES)
-@pytest.mark.parametrize("nodes", FULL_DISKS)
-def test_every_form_of_a_producers_write_is_refused_on_a_full_disk(cluster, wire, form, nodes):
-    cluster.answer(adds_line, FULL_DISKS[nodes])
+def test_every_form_of_a_producers_write_is_refused_on_a_full_disk(cluster, wire, form):
+    cluster.answer(adds_line, FULL_DISK)
 
     assert b"no_space" in run(wire, WRITES[form][0])[-1]
 
@@ -128,23 +121,13 @@ def test_a_scheduler_waits_if_a_full_disk_refuses_to_begin_its_large_transaction
     run(wire, "ZADD later 1 job")
     run(wire, "ZREM later job")
     cluster.forget_requests()
-    cluster.answer(is_write, FULL_DISKS["this release"])
+    cluster.answer(is_write, FULL_DISK)
     count = send(wire, WRITES["large transaction"][0])
     wait_until(lambda: sum(each.get("step") == "begin" for each in cluster.writes) > 2, "a retry")
 
     cluster.recover()
 
     assert read(wire, count)[-1].startswith(b"*10100")
-
-
-def test_a_full_disk_does_not_make_the_gateway_send_kinds_to_old_nodes(cluster, wire):
-    """The nodes of 0.3.0 would refuse these writes even after the disk has space again."""
-    cluster.answer(adds_line, FULL_DISKS["1.0.0"])
-    assert wire.ask("RPUSH", "log", "line").startswith(b"-ERR")
-    cluster.forget_requests()
-
-    assert wire.ask("RPUSH", "log", "other") == ONE
-    assert not kinds(cluster)
 
 
 @pytest.mark.slow

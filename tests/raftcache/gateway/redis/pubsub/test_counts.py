@@ -80,19 +80,6 @@ def test_subscriptions_take_effect_while_their_confirmations_wait(cluster, start
     assert kinds == [b"subscribe", b"subscribe", b"message"]
 
 
-def test_the_counts_are_local_under_an_old_leader_and_return_afterwards(cluster, start_gateway):
-    run(start_gateway(), "SUBSCRIBE a")
-    cluster.refuse(lambda request: request["op"] == "redis_subscriptions", "bad_request")
-    cluster.node.in_thread(cluster.store.server.router.subscriptions.end_all)
-    wait_until(lambda: cluster.wire.ask("PUBLISH", "a", 1) == b":0\r\n")
-
-    run(cluster.connect(), "SUBSCRIBE a")
-    assert cluster.wire.ask("PUBLISH", "a", 1) == b":1\r\n"
-
-    cluster.recover()
-    wait_until(lambda: cluster.wire.ask("PUBLISH", "a", 1) == b":2\r\n")
-
-
 def test_a_new_list_replaces_the_old_list_only_at_its_end():
     known = SubscriberCounts()
     old = Update(1, [(A, 1)], is_first=True, is_last=True)

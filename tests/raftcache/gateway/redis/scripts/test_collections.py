@@ -147,7 +147,7 @@ def test_a_script_that_only_reads_needs_no_hold_beside_a_writer(cluster):
     wire = cluster.wire
     fill(wire)
     push = {"op": "collection", "key": b"redis/0/a", "type": "list", "action": Push([b"new"])}
-    cluster.refuse(is_hold, "unsupported")
+    cluster.refuse(is_hold, "forbidden")
     cluster.before(names_in, push)
 
     reply = wire.ask("EVAL_RO", CALL_ALL, 0, "LINDEX a 1500", "HGET h m2000", "LINDEX a 500")
@@ -216,7 +216,7 @@ def test_a_key_that_was_read_ahead_as_missing_is_checked(cluster):
     assert wire.ask("EVAL", CALL_ALL, 0, "GET a", "INCR b") == b"*2\r\n$-1\r\n:6\r\n"
 
 
-def test_a_script_with_a_collection_changes_nothing_at_nodes_without_them(cluster):
+def test_a_script_changes_nothing_if_the_nodes_do_not_support_one_of_its_reads(cluster):
     wire = cluster.wire
     error = refusal("unsupported", message="upgrade all nodes")
     cluster.answer(lambda request: "collection_read" in repr(request), error)

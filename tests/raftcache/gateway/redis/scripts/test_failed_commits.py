@@ -124,19 +124,6 @@ def test_a_refused_script_does_not_fail_the_rest_of_its_pipeline(cluster, code):
     assert (first, refused[:1], last, cluster.names) == (ONE, b"-", ONE, ["a", "c"])
 
 
-def test_a_long_key_that_an_earlier_release_refuses_does_not_fail_the_others_of_its_commit(cluster):
-    key = "k" * 1_100
-    cluster.answer(
-        lambda request: is_write(request) and mentions(key)(request), FAULTS["too large"]
-    )
-
-    first, refused, last = cluster.wire.ask_all(
-        list(map(script, ["INCR a", f"SET {key} 1", "INCR b"]))
-    )
-
-    assert (first, refused[:1], last, cluster.names) == (ONE, b"-", ONE, ["a", "b"])
-
-
 def test_a_slow_script_does_not_use_up_the_time_of_the_script_before_it(cluster, monkeypatch):
     monkeypatch.setattr(group_runs, "GROUP_SECONDS", COMMAND_SECONDS / 50)
     cluster.delay(mentions("slow"))

@@ -13,6 +13,7 @@ from raftcache.gateway.redis.scripts.messages import SMALL_CALLS
 from raftcache.gateway.redis.scripts.sandbox.scratch.budget import SMALL_KEYS
 from raftcache.limits import GROUP_OPS_MAX
 from raftcache.store.collections.actions import ELEMENTS_MAX
+from tests.support.fake_node import refusal
 from tests.support.redis_cluster import JOBS, OK, has_reply, is_write, mentions, run
 from tests.support.redis_gateway import Wire, command
 from tests.support.waiting import wait_until
@@ -255,7 +256,7 @@ def test_a_script_that_conflicts_under_the_write_barrier_locks_its_database(clus
     def is_optimistic_commit(request):
         return is_write(request) and "step" not in request
 
-    cluster.refuse(lambda request: request["op"] == "redis_hold", "unsupported")
+    cluster.refuse(lambda request: request["op"] == "redis_hold", "forbidden")
     cluster.before(is_optimistic_commit, {"op": "incr", "key": b"redis/0/a"})
 
     assert cluster.wire.ask(*script("GET a", "INCR b")).endswith(b":1\r\n")
@@ -263,13 +264,13 @@ def test_a_script_that_conflicts_under_the_write_barrier_locks_its_database(clus
 
 
 def test_without_large_transactions_a_script_must_fit_into_one_request(cluster):
-    cluster.refuse(is_step("begin"), "unsupported")
+    cluster.answer(is_step("begin"), refusal("no_space", message="the disk is full"))
     too_many = f"for n = 0, {GROUP_OPS_MAX} do redis.call('set', n, 1) end"
     too_long = "local s = ('x'):rep(2^20) for n = 1, 9 do redis.call('set', n, s) end"
 
     assert cluster.wire.ask("EVAL", LONG + INCREMENT, 0) == b":1\r\n"
-    assert b"upgrade all nodes" in cluster.wire.ask("EVAL", too_many, 0)
-    assert b"upgrade all nodes" in cluster.wire.ask("EVAL", too_long, 0)
+    assert b"the disk is full" in cluster.wire.ask("EVAL", too_many, 0)
+    assert b"the disk is full" in cluster.wire.ask("EVAL", too_long, 0)
     assert cluster.names == ["a"]
 
 

@@ -175,7 +175,7 @@ def test_plain_writes_wait_for_a_script_that_has_lost_once(cluster):
 
 def test_without_large_transactions_retries_end_at_the_timeout_without_a_change(cluster):
     cluster.store.set(A, b"0")
-    cluster.refuse(lambda request: is_hold(request) or "step" in request, "unsupported")
+    cluster.refuse(lambda request: is_hold(request) or "step" in request, "forbidden")
     cluster.before(is_write, {"op": "incr", "key": A})
     cluster.wire.send(command("EVAL", "return redis.call('copy', 'a', 'b')", 2, "a", "b"))
     wait_until(lambda: len(cluster.writes) > 6)

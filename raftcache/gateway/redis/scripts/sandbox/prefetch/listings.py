@@ -53,8 +53,8 @@ class Listings:
         self._read_all = read
         self.pages: list[Page] = []
         self.counts: dict[Bounds, int] = {}
-        self.revisions: dict[bytes, int] = {}
-        """The ``mod_rev`` of each listed key."""
+        self.keys: set[bytes] = set()
+        """The keys that were listed."""
         self.types: dict[bytes, CollectionType] = {}
         """The type of each listed key that is a collection."""
         self.key_count = 0
@@ -72,7 +72,7 @@ class Listings:
         result = self._read(span, {"keys_only": True, "limit": limit})
         self.pages.append(page := Page.of(span, result))
         items = result["items"]
-        self.revisions.update({item["key"]: item["mod_rev"] for item in items})
+        self.keys.update(page.keys)
         self.types.update({item["key"]: kind for item in items if (kind := item.get("type"))})
         self.key_count += len(items)
         return page
