@@ -1,13 +1,13 @@
 """Encodes pipelines of commands, and reads their replies, in version 2 of the Redis protocol.
 
 An import sends eight or more commands for each key. With the encoder and the parser of redis-py,
-which take several times as long, these commands are its largest cost.
+which take several times as long, these commands are its largest cost. The clients of the chaos
+runs and of the simulator use this parser too.
 """
 
 from collections.abc import Callable, Iterable
 from functools import cache
-from io import BufferedReader
-from typing import Any, Final, TypeAlias
+from typing import Any, BinaryIO, Final, TypeAlias
 
 RedisCommand: TypeAlias = tuple[str | bytes | float, ...]
 
@@ -43,7 +43,7 @@ def _encode_argument(argument: str | bytes | float) -> bytes:
     return b"$%d\r\n%b\r\n" % (len(data), data)
 
 
-def read_replies(stream: BufferedReader, count: int, on_error: Callable[[str], Any]) -> list[Any]:
+def read_replies(stream: BinaryIO, count: int, on_error: Callable[[str], Any]) -> list[Any]:
     """Read ``count`` replies. ``on_error`` converts the message of an error reply to its result.
 
     Raises:
@@ -72,7 +72,7 @@ def read_replies(stream: BufferedReader, count: int, on_error: Callable[[str], A
     return replies
 
 
-def _read_string(stream: BufferedReader, length: int) -> bytes | None:
+def _read_string(stream: BinaryIO, length: int) -> bytes | None:
     if length < 0:
         return None
     value = stream.read(length)

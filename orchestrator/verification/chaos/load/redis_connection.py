@@ -3,12 +3,14 @@
 import socket
 from contextlib import suppress
 from io import BufferedReader
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NoReturn, TypeAlias
 
 from raftcache.errors import OutcomeUnknown, OverQuota, RequestError, Unreachable
 
+from ....admin.data.redis_copy.resp import encode_commands, read_replies
+
 Words: TypeAlias = tuple[str | bytes | int, ...]
-_DEFINITE: Final = {b"UNAVAILABLE": Unreachable, b"OOM": OverQuota}
+_DEFINITE: Final = {"UNAVAILABLE": Unreachable, "OOM": OverQuota}
 """The error codes that promise that nothing was applied. The checks verify that promise."""
 
 
@@ -34,7 +36,7 @@ class RedisConnection:
         """Send commands without waiting for their replies."""
         connection, _ = self._open or self._connect()
         try:
-            connection.sendall(b"".join(map(_encoded, commands)))
+            connection.sendall(encode_commands(commands))
         except OSError as error:
             self.close()
             raise OutcomeUnknown(str(error)) from error
@@ -43,7 +45,7 @@ class RedisConnection:
         """Return the next reply or message."""
         assert self._open is not None, "a command was sent"
         try:
-            return self._parse(self._open[1])
+            return read_replies(self._open[1], 1, self._raise_error)[0]
         except OSError as error:
             self.close()
             raise OutcomeUnknown(str(error)) from error
@@ -77,33 +79,6 @@ class RedisConnection:
             raise Unreachable(str(error)) from error
         return opened
 
-    def _parse(self, file: BufferedReader) -> Any:
-        line = _complete(file.readline())
-        kind = line[:1]
-        rest = line[1:]
-        if kind == b"-":
-            message = rest.decode(errors="replace")
-            self.errors.add(message)
-            raise _DEFINITE.get(rest.partition(b" ")[0], OutcomeUnknown)(message)
-        if kind == b"+":
-            return rest
-        number = int(rest)
-        if kind == b":":
-            return number
-        if number < 0:
-            return None
-        if kind == b"$":
-            return _complete(file.read(number + 2), number)
-        return [self._parse(file) for _ in range(number)]
-
-
-def _complete(data: bytes, size: int = 0) -> bytes:
-    """Strip the trailing CRLF. Raise if it is missing or fewer than ``size`` bytes remain."""
-    if len(data) < size + 2 or not data.endswith(b"\r\n"):
-        raise OutcomeUnknown("the gateway has closed the connection")
-    return data[:-2]
-
-
-def _encoded(command: Words) -> bytes:
-    words = [word if isinstance(word, bytes) else str(word).encode() for word in command]
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(w), w) for w in words)
+    def _raise_error(self, message: str) -> NoReturn:
+        self.errors.add(message)
+        raise _DEFINITE.get(message.partition(" ")[0], OutcomeUnknown)(message)

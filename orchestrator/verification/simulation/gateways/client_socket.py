@@ -12,6 +12,7 @@ from functools import partial
 from io import BytesIO
 from typing import Any, Literal, TypeAlias
 
+from ....admin.data.redis_copy.resp import read_replies
 from .gateway import GatewayProcess
 from .tcp import Pipe
 
@@ -269,22 +270,13 @@ def exchanges_read_by(process: GatewayProcess) -> list[Exchange]:
 
 def _parse_all(output: bytes, count: int) -> list[Any]:
     """Return so many replies in RESP2; no replies if some are missing."""
-    file = BytesIO(output)
     try:
-        return [_parse(file) for _ in range(count)]
-    except EOFError:
+        return list(map(_as_text, read_replies(BytesIO(output), count, ErrorReply)))
+    except ConnectionError:
         return []
 
 
-def _parse(file: BytesIO) -> Any:
-    """Return the next reply. No value of the simulated clients contains a line break."""
-    if not (line := file.readline().decode()).endswith("\r\n"):
-        raise EOFError
-    kind, rest = line[0], line[1:-2]
-    if kind in "+-":
-        return ErrorReply(rest) if kind == "-" else rest
-    if kind == ":" or rest == "-1":
-        return int(rest) if kind == ":" else None
-    if kind == "$":
-        return file.readline().decode()[:-2]
-    return [_parse(file) for _ in range(int(rest))]
+def _as_text(reply: Any) -> Any:
+    if isinstance(reply, list):
+        return list(map(_as_text, reply))
+    return reply.decode() if isinstance(reply, bytes) else reply
