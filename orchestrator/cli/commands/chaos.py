@@ -11,6 +11,7 @@ from ...display import counted
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, EXIT_UNKNOWN, UsageError
 from ...hosting.access import LocalAccess
+from ...hosting.config.characters import text_of
 from ...hosting.lifecycle.disk_control import warn_of_delays
 from ...hosting.supervision.gateway import owner_token
 from ...verification.chaos.parser import read_scenario
@@ -180,7 +181,7 @@ def _list(call: CommandCall) -> int:
 
 
 def _show(call: CommandCall, file: Path, scenario: Scenario) -> int:
-    text = file.read_text(encoding="utf-8-sig", errors="replace")
+    text = text_of(file.read_bytes())
     call.console.say(text.rstrip("\n"))
     call.console.document(name=scenario.name, file=str(file), text=text)
     return EXIT_OK

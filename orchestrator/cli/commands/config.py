@@ -13,7 +13,7 @@ from ...display import counted, shell_word
 from ...errors import EXIT_CHECK_FAILED, EXIT_OK, BadConfiguration, NoCluster, file_error
 from ...files import replace_file
 from ...hosting.config import FILE_NAME
-from ...hosting.config.characters import encoding_of
+from ...hosting.config.characters import text_of
 from ...hosting.config.cluster_file import read_spec
 from ...hosting.config.memory_fit import first_file, suggest_larger_sizes, warn_of_memory
 from ...hosting.config.schema import schema
@@ -55,7 +55,7 @@ def recognise(path: Path) -> Literal["spec", "scenario", "history"]:
             f"{path} names the node of a data directory, which only that node reads, at its start",
             hint=f"{PROGRAM} status   shows all nodes of a cluster",
         )
-    if b"\0" in head and encoding_of(head) == "utf-8-sig":
+    if "\0" in text_of(head):
         raise BadConfiguration(
             f"{path} is not text: neither a cluster.yaml nor a recorded history",
             hint=f"{PROGRAM_NAME} check   without a file checks the cluster.yaml of this folder",

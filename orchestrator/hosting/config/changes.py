@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 from itertools import groupby
 
 from . import FILE_NAME
-from .characters import encoding_of
+from .characters import text_of
 from .spec import Spec
 from .table import SETTINGS
 from .validation import parse_file
@@ -46,7 +46,7 @@ class _FileText:
     def __init__(self, file: bytes) -> None:
         self.root = parse_file(file, FILE_NAME)
         self.sections = _items(self.root)
-        self._lines = file.decode(encoding_of(file), "replace").splitlines()
+        self._lines = text_of(file).splitlines()
 
     def has_braces(self, node: Node | None) -> bool:
         """Return whether a node is a mapping in braces, to which no line can be added."""

@@ -1,23 +1,15 @@
-"""Detects the encoding of a text, and characters that look like ASCII but are not."""
+"""Turns a file into text, and detects characters that look like ASCII but are not."""
 
-import codecs
+import io
+import json
 import unicodedata
 
 from .yaml_tree import Mark, Problem
 
 
-def encoding_of(data: bytes) -> str:
-    """Detect the encoding from the first bytes: a byte order mark, or ASCII characters."""
-    if data.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
-        return "utf-32"
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return "utf-16"
-    zeros = [byte == 0 for byte in data[:4]]
-    if zeros == [False, True, False, True]:
-        return "utf-16-le"
-    if zeros == [True, False, True, False]:
-        return "utf-16-be"
-    return "utf-8-sig"
+def text_of(data: bytes) -> str:
+    """Decode UTF-8, UTF-16 or UTF-32, with plain line ends. Invalid bytes become U+FFFD."""
+    return io.TextIOWrapper(io.BytesIO(data), json.detect_encoding(data), "replace").read()
 
 
 def unusual_character(text: str, start: Mark) -> Problem | None:

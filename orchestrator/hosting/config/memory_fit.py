@@ -13,7 +13,7 @@ from raftcache.settings import GIB, MIB, SharedSettings, declarations
 from raftcache.sizing import USUAL_GATEWAY_BYTES, Sizing
 
 from ...units import write_size
-from .characters import encoding_of
+from .characters import text_of
 from .cluster_file import parse_spec
 from .example import LOWERED, example, is_marked
 from .spec import Spec
@@ -100,8 +100,7 @@ def suggest_larger_sizes(spec: Spec, file: Path, notify: Callable[[str], None]) 
 
 def _still_lowered(shipped: Spec, spec: Spec, file: Path) -> list[str]:
     """Return the names of the settings that `init` has lowered, and the user has not changed."""
-    content = read_file(file)
-    text = content.decode(encoding_of(content), "replace")
+    text = text_of(read_file(file))
     smallest = _changes(shipped, _scaled_down(shipped, CACHE_STEP_BYTES))
     sizes = {name: SETTINGS[name].text(spec) for name in smallest}
     if LOWERED in text.replace(f"{LOWERED} (", ""):

@@ -54,7 +54,7 @@ def test_no_exported_cell_is_a_formula_whichever_separator_is_expected(separator
         TABLE,
         *(TABLE.replace(",", separator) for separator in (";", "\t", "|", ", ")),
         *(TABLE.replace("\n", end) for end in ("\r\n", "\r", "\n\n", "\n,,\n", ",,\n")),
-        *(TABLE.encode(encoding) for encoding in ("utf-8-sig", "utf-16", "utf-32")),
+        *(TABLE.encode(encoding) for encoding in ("utf-8-sig", "utf-16", "utf-16-be", "utf-32")),
         "sep=;\n" + TABLE.replace(",", ";"),
         "\nOur keys,,\n,,\n" + TABLE,
         '"TTL ms", Value ,KEY\n1500,\u00e9,a\n,,b',
@@ -90,6 +90,11 @@ def test_an_export_whose_last_line_end_was_removed_is_read():
 
 def test_a_named_encoding_is_used_and_other_apostrophes_stay():
     assert read(b"key,value\n'tis,\xe9", "cp1252") == [(b"'tis", "\u00e9".encode(), None)]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le"])
+def test_a_byte_order_mark_is_ignored_in_a_named_encoding(encoding):
+    assert read("\ufeffkey,value\na,1".encode(encoding), encoding) == [(b"a", b"1", None)]
 
 
 def test_the_longest_key_and_time_to_live_and_a_large_value_are_accepted():

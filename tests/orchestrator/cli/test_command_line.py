@@ -210,6 +210,7 @@ def test_a_good_file_is_checked(empty_folder: Path, capsys: Captured) -> None:
             "names the node of a data directory",
         ),
         (b"\x7fELF\0\0", "is not text"),
+        (bytes(500), "is not text"),
     ],
 )
 def test_check_identifies_a_file_of_another_kind(

@@ -173,6 +173,14 @@ def test_show_prints_the_file_of_a_scenario(shell: Shell) -> None:
     assert shell("chaos", "show", "strom")[0] == 64
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_scenario_that_windows_has_saved_is_shown_as_text(shell, tmp_path, encoding):
+    text = (SHIPPED / "storm.yaml").read_text()
+    (file := tmp_path / "own.yaml").write_text(text, encoding, newline="\r\n")
+
+    assert shell("chaos", "show", str(file))[:2] == (0, text)
+
+
 @pytest.mark.processes
 def test_write_whose_reply_is_lost_takes_effect(shell: Shell) -> None:
     shell("up")
