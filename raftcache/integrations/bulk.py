@@ -1,7 +1,7 @@
 """Writes and deletes any number of keys, in batches.
 
 The client's ``set_many`` and ``delete_many`` use transactions instead. One refused value would keep
-the others from being stored, and a cluster has no transactions until all its nodes have started.
+the others from being stored.
 """
 
 from collections.abc import Iterable, Mapping

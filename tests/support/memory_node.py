@@ -3,8 +3,6 @@
 from collections import deque
 from contextlib import ExitStack, contextmanager
 
-from raftcache.store.model.commands import COMMAND_VERSION
-
 from .fake_node import FakeNode
 from .memory_store import MemoryStore
 
@@ -17,16 +15,13 @@ class MemoryNode(FakeNode):
 
     _idle_ms = 20
 
-    def __init__(self, version=COMMAND_VERSION, *, store=None, **settings):
-        self.store = store or MemoryStore(version, **settings)
+    def __init__(self, *, store=None, **settings):
+        self.store = store or MemoryStore(**settings)
         self.edit = lambda _request, reply: reply
         """Returns the reply to send for a request that the server has executed."""
         self._answered = deque()
         """Replies that any thread has got from the store. Only the node's own may send them."""
         super().__init__(type(self)._serve)
-
-    def upgrade(self):
-        self.store.upgrade()
 
     def ask(self, op, **fields):
         """Return the reply to a request that passes no socket, and is not recorded."""

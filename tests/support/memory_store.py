@@ -7,7 +7,6 @@ from heapq import heappush
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.profile import Profile
-from raftcache.store.model.commands import COMMAND_VERSION
 
 from .fake_node import FakeNode, Fields, Request
 
@@ -19,11 +18,10 @@ _REQUEST_US = 50
 class MemoryStore:
     """A thread-safe server. ``settings`` are passed to the simulation's ``Profile``.
 
-    The cluster stays at command version ``version`` until :meth:`upgrade` is called. Its clock is
-    virtual, and follows the real clock only while a ``MemoryNode`` serves this store.
+    Its clock is virtual, and follows the real clock only while a ``MemoryNode`` serves this store.
     """
 
-    def __init__(self, version=COMMAND_VERSION, **settings):
+    def __init__(self, **settings):
         self.requests: list[Request] = []
         """The requests that have arrived through a ``MemoryNode``, in order."""
         self.refuse: Callable[[Request], Fields | None] = lambda _request: None
@@ -41,11 +39,7 @@ class MemoryStore:
         self._cluster = SimulatedCluster(1, profile)
         self._cluster.checks.enabled = False
         self.server = self._cluster.up().process("n1").server
-        self._versions = self.server.maintenance.versions
-        server_id = self.server.raft.state.server_id
-        self._versions._members_below = lambda wanted: [server_id] if wanted > version else []
         self._name = self._cluster.elect()
-        self._cluster.run_until(lambda: self.keyspace.command_version == version)
         self._zero_us = time.monotonic_ns() // 1_000 - self._cluster.scheduler.now_us
 
     # Requests
@@ -146,10 +140,6 @@ class MemoryStore:
                 heappush(sessions._ends, (0, session_id))
                 reply = self.ask("session_keepalive", session=session_id)
                 assert reply["error"] == "session_expired"
-
-    def upgrade(self) -> None:
-        with self._lock:
-            del self._versions._members_below
 
 
 def refusing(store: MemoryStore, rule: Callable[[Request], Fields | None]):

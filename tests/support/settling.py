@@ -23,8 +23,8 @@ def settle_nodes(statuses: Callable[[], list[Status]]) -> None:
     The reply to a write proves that only for a majority. All nodes must run, and no client may keep
     writing.
 
-    Nodes do not report the command version. But the leader raises it at the first tick after all
-    nodes have answered, so its log must also stay the same for some ticks.
+    The leader proposes some entries of its own, such as the size of the history, only at a tick. So
+    its log must also stay the same for some ticks.
     """
     looks = deque(maxlen=_EQUAL_LOOKS)
 

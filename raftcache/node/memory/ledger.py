@@ -13,7 +13,7 @@ import msgspec
 from raftcache.common.process.progress import report_progress, with_progress
 from raftcache.node.context import NodeContext
 from raftcache.raft.types import Index, Term
-from raftcache.store.model.commands import AnyEvict, Command, keys_of
+from raftcache.store.model.commands import Command, EvictByPolicy, keys_of
 
 from .assumptions import Assumptions
 from .dry_runs import DryRuns
@@ -43,7 +43,7 @@ class EntryEffect(msgspec.Struct):
     """The growth of its writes in the job databases, if these have a limit of their own."""
     freed: int = 0
     """The size of the keys in ``evictions``. What deletions free counts only once it is applied."""
-    evictions: list[AnyEvict] = []
+    evictions: list[EvictByPolicy] = []
     rewritten: int = 0
     """The bytes that its copies, appends and sums rewrite."""
     lengths: Lengths = msgspec.field(default_factory=Lengths)

@@ -12,7 +12,7 @@ from raftcache.node.context import NodeContext
 from raftcache.protocol.peer import PeerFrame, RefusedWrite
 from raftcache.settings import JOB_SHARE_SETTING
 
-from .evictor import EVICTING_VERSION, evictable_bytes
+from .evictor import evictable_bytes
 from .explanation import explain_full_cache, explain_unevictable_data
 from .job_share import JobShare
 
@@ -59,7 +59,7 @@ class MemoryAlarms:
 
     def _full_alarms(self) -> list[str]:
         node, share = self._node, self._job_share
-        if self._is_cache_measured:
+        if not node.store.has_flushed_keys:  # Their memory is about to be free.
             free = max(0, node.limits.cache_bytes - node.store.data_bytes)
             if self._check_full(CACHE, free + evictable_bytes(node)):
                 return [over_quota(explain_full_cache(node.store.keyspace, node.limits))]
@@ -78,18 +78,12 @@ class MemoryAlarms:
         store, limits, share = self._node.store, self._node.limits, self._job_share
         warnings = []
         unevictable = store.data_bytes - evictable_bytes(self._node)
-        if self._is_cache_measured and _is_near(unevictable, limits.cache_bytes):
+        if not store.has_flushed_keys and _is_near(unevictable, limits.cache_bytes):
             reason = explain_unevictable_data(store.keyspace, limits)
             warnings.append(cache_almost_full(WARNING_PERCENT, reason))
         if share.is_limited and _is_near(store.keyspace.table.job_bytes, limits.job_bytes_max):
             warnings.append(jobs_almost_full(WARNING_PERCENT, share.why_full))
         return warnings
-
-    @property
-    def _is_cache_measured(self) -> bool:
-        """Whether the cache has a limit, and its size includes no keys of a flush."""
-        store = self._node.store
-        return store.command_version >= EVICTING_VERSION and not store.has_flushed_keys
 
     def _check_full(self, limit: str, room: int) -> bool:
         """Return whether writes lack room at a limit. If not, forget its last refusal."""

@@ -171,9 +171,8 @@ def _page(
 ) -> tuple[list[Item], bool]:
     """Return the items of a page, and whether the range has more.
 
-    Compatibility with 0.2.0: its client treats an item without a value as an empty string. A page
-    with values therefore includes collections only if the request asks for them. That client also
-    stops at the first empty page, so a page must not be empty while more items follow.
+    A page with values includes collections only if the request asks for them, and a page is never
+    empty while more items follow. Logged batches contain such reads, so these rules can't change.
     """
     skips_collections = not query.keys_only and type(query) is Range
     size_max = min(context.limits.page_bytes, context.reply_budget)

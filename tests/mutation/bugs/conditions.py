@@ -168,13 +168,6 @@ CONDITION_BUGS = (
         world="full_cache",
     ),
     bug(
-        "eviction: is cancelled by a pop",
-        "an eviction frees the memory that the next write counts on",
-        Edit(f"{_LEDGER}._keys_in_use", "effect.assumptions.keys", "()"),
-        Edit(f"{_ROOM}.choose", "self._node.store.command_version >= EvictByPolicy.since", "False"),
-        world="collections",
-    ),
-    bug(
         "eviction: removes a key that has lost its deadline",
         "the store checks the policy when it applies an eviction",
         Edit(f"{_WRITES}:evict_all", "command.volatile", "False"),

@@ -102,11 +102,20 @@ TIME_BUGS = (
         ),
     ),
     bug(
+        "serves before it has raised the version",
+        "no cluster serves below the version that every running node reads",
+        Edit(
+            "raftcache.node.maintenance.cluster_clock:ClusterTime._skip_gap",
+            "store.command_version < SERVED_VERSION_MIN",
+            "False",
+        ),
+    ),
+    bug(
         "proposes what some member can't read yet",
         "a new version waits for the last member that does not know it",
         Edit(
             "raftcache.node.maintenance.versions:ClusterVersion._members_below",
-            "self._known.get(member, 1) < version",
+            "self._known.get(member, SERVED_VERSION_MIN) < version",
             "self._known.get(member, version) < version",
         ),
     ),

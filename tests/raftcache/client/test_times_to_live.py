@@ -8,7 +8,6 @@ from raftcache.client import Client, Expire, Incr, Record, Set
 from raftcache.client.requests import wire_format
 from raftcache.client.requests.specs import RequestBuilder
 from raftcache.client.requests.value_codecs import BYTES
-from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 
@@ -68,10 +67,9 @@ def test_expire_tells_whether_there_is_such_a_key():
     assert wire_format.outcomes_of([Expire("k", 1)], reply, BYTES) == [False]
 
 
-@pytest.mark.parametrize("version", [1, COMMAND_VERSION])
 @pytest.mark.slow
-def test_ttl_does_not_download_the_value(version):
-    with MemoryNode(version) as node, Client(node.endpoint, timeout=BOUND_S) as client:
+def test_ttl_does_not_download_the_value():
+    with MemoryNode() as node, Client(node.endpoint, timeout=BOUND_S) as client:
         client.set("key", "value")
         node.requests.clear()
 

@@ -6,7 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 from decimal import Decimal
-from unittest.mock import Mock
 
 import pytest
 
@@ -62,23 +61,6 @@ def test_a_full_cache_deletes_the_old_value_but_add_and_incr_raise(cache, client
     assert cache.failures_of_set_many({"b": b"x" * 100_000}) == ["b"]
 
     assert cache.get_many(["a", "b", "number"]) == {"number": 1}
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("node", [{"version": 1}], indirect=True)
-def test_keys_are_deleted_while_the_cluster_has_no_transactions(cache, monkeypatch):
-    """So it is until all nodes of a new cluster have started."""
-    forever = None if cache.is_django else 0
-    cache.set_many(dict.fromkeys("abcd", "old"), forever)
-
-    cache.delete_many(["a"])
-    cache.set("b", b"x" * MIB, forever)
-    cache.set("c", "new", -1)
-
-    assert cache.get_many("abcd") == {"d": "old"}
-    monkeypatch.setattr(Client, "delete_range", Mock(side_effect=TooLarge("too many keys")))
-    cache.clear()
-    assert not cache.has("d")
 
 
 def test_an_object_cache_can_be_created_from_endpoints(node):

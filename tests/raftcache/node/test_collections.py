@@ -2,9 +2,7 @@
 
 import pytest
 
-from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.store.collections.actions import Count, Pop, Put, Ranks, Remove, Slice, Trim
-from raftcache.store.model.commands import COMMAND_VERSION
 from raftcache.store.state import pinned_snapshots
 from tests.raftcache.store.elements import add_members, add_scores, pop, push, read, write
 from tests.support.simulated_nodes import (
@@ -15,7 +13,6 @@ from tests.support.simulated_nodes import (
     fill,
     open_session,
     ready,
-    versions,
 )
 
 from .memory.full_cache import keys, limit, weight
@@ -140,27 +137,3 @@ def test_an_idle_node_releases_the_collection_of_a_reader_that_has_left():
     assert cluster.ask(follower, **again)["members"] == [b"a", b"b"]
     cluster.run_ms(pinned_snapshots.IDLE_MS + 1_000)
     assert cluster.ask(follower, **again)["error"] == "compacted"
-
-
-@pytest.mark.parametrize(
-    "request_",
-    [
-        push(b"k", b"x"),
-        read(b"k"),
-        {"op": "group", "do": [{"op": "delete", "key": b"k"}, pop(b"k")]},
-    ],
-    ids=["write", "read", "group"],
-)
-def test_collections_wait_until_all_members_know_them(request_):
-    cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = 6
-    leader = cluster.elect()
-    cluster.run_until(lambda: versions(cluster) == {6})
-
-    reply = cluster.ask(leader, **request_)
-
-    assert (reply["error"], reply["applied"]) == ("unsupported", "no")
-    assert "upgrade" in reply["message"]
-    cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-    assert cluster.ask(leader, **request_)["ok"]

@@ -63,8 +63,9 @@ def test_a_read_of_a_sliding_key_proposes_its_new_deadline_in_the_same_turn(leas
 def test_a_read_under_a_lease_waits_for_entries_that_are_committed(leased) -> None:
     cluster, leader, _ = leased
     raft = cluster.process(leader).server.raft
-    raft.pause_apply(paused=True)
     cluster.request(leader, "set", key="a", value="new")
+    cluster.run_until(lambda: raft.state.commit_index < raft.state.log.last_index)
+    raft.pause_apply(paused=True)
     cluster.run_until(lambda: raft.state.commit_index > raft.state.last_applied)
 
     read = cluster.request(leader, "get", key="a")

@@ -218,13 +218,13 @@ def test_an_element_is_limited_like_a_string():
     assert store(push(b"k", b"x", b"y" * 11))["error"] == "too_large"
 
 
-def test_collections_need_version_7():
+def test_data_of_a_version_without_collections_reads_as_having_none():
     machine = StateMachine()
     assert Store(machine)(read(b"k"))["length"] == 0
 
     at(machine, 1, RaiseVersion(6))
 
-    assert Store(machine)(read(b"k"))["error"] == "unsupported"
+    assert Store(machine)(read(b"k"))["length"] == 0
 
 
 def test_a_page_with_values_has_collections_only_on_request(store):

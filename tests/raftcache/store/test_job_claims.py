@@ -187,7 +187,6 @@ def test_jobs_of_version_5_are_claimed_after_the_upgrade():
     store = Store(5)
     store.put([1], due_ms=None)
     store.restore()
-    assert store.machine.read(c.NextJob(MAIL)).error == "unsupported"
 
     store.apply(c.RaiseVersion(6))
 

@@ -10,11 +10,10 @@ from unittest.mock import patch
 
 from raftcache.node import server
 from raftcache.node.memory import quota
-from raftcache.node.memory.evictor import EVICTING_VERSION
 from raftcache.node.memory.ledger import Ledger, reserve_bytes
 from raftcache.node.messages.pending import Pending, commands_of
 from raftcache.raft.types import Index, Term
-from raftcache.store.model.commands import AnyEvict, Command
+from raftcache.store.model.commands import Command, EvictByPolicy
 
 
 @contextmanager
@@ -61,8 +60,6 @@ class _CheckedLedger(Ledger):
     def _check_free(self) -> None:
         """Compute the free memory without the ledger's running total and caches."""
         store = self.node.store
-        if store.command_version < EVICTING_VERSION:
-            return
         free = self.node.limits.cache_bytes - store.data_bytes
         promised: dict[bytes, int] = {}
         for effect in (self.entry, *dict(self.unapplied).values()):
@@ -77,7 +74,7 @@ class _CheckedLedger(Ledger):
 class _CheckedQuota(quota.Quota):
     _observed_save: tuple[Term, Index] = (0, 0)
 
-    def admit(self, requests: list[Pending]) -> tuple[list[AnyEvict], list[Pending]]:
+    def admit(self, requests: list[Pending]) -> tuple[list[EvictByPolicy], list[Pending]]:
         offered = [*self._waiting, *requests]
         evictions, admitted = super().admit(requests)
         if self._waiting:

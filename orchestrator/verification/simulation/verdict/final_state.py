@@ -8,7 +8,6 @@ a future revision is notified when that revision is written.
 
 from random import Random
 
-from raftcache.node.requests.watches import GRACE_MS
 from raftcache.store.collections.actions import Pop, Push
 from raftcache.store.machine import StateDiverged
 from raftcache.store.state.reply_cache import Session
@@ -125,7 +124,7 @@ def _waiting(cluster: SimulatedCluster) -> list[str]:
 def check_answered(cluster: SimulatedCluster) -> None:
     """Check that each running process has answered its requests in time."""
     for call in _unanswered(cluster):
-        in_time = end_us(cluster, call) + GRACE_MS * 1_000 > cluster.scheduler.now_us
+        in_time = end_us(cluster, call) > cluster.scheduler.now_us
         assert in_time, f"every request is answered: {call}"
 
 
@@ -248,7 +247,7 @@ def _check_session(cluster: SimulatedCluster) -> None:
     """Check that a session expires in time, without any writes."""
     opened = cluster.ask(cluster.elect(), "session_open", ttl_ms=SESSION_MS)
     if not opened["ok"]:
-        return  # There are too many, or the cluster's version has no sessions.
+        return  # There are too many.
 
     def is_gone() -> bool:
         store = cluster.process(cluster.elect()).server.store

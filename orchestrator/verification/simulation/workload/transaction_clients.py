@@ -20,9 +20,7 @@ STEPS_MAX: Final = 6
 COMMITTED: Final = "large transactions committed"
 """The counter of the commits that were acknowledged."""
 
-_FINAL_ERRORS: Final = frozenset(
-    {"conflict", "results_full", "over_quota", "session_expired", "unsupported"}
-)
+_FINAL_ERRORS: Final = frozenset({"conflict", "results_full", "over_quota", "session_expired"})
 _NO_REPLY: Final[Fields] = {"ok": False, "error": "timeout"}
 
 _Steps: TypeAlias = Generator[Fields, Fields, None]

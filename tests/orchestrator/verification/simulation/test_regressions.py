@@ -88,6 +88,7 @@ def test_entry_that_a_leader_commits_in_the_turn_of_its_crash_is_recorded():
 def test_healing_restarts_a_node_that_has_not_yet_noticed_its_failed_disk():
     cluster, name, _ = elected(profile=Profile(nodes=1))
     faults, process = FaultInjector(cluster, 1, KINDS), cluster.process(name)
+    cluster.run_ms(100)  # The node writes its file `clock`, which may fail without an effect.
     cluster.hosts[name].disk.fail("sync", errno.EIO)
     cluster.request(name, "set", key="k", value="v")
     cluster.run_until(lambda: process.writer.failure is not None)

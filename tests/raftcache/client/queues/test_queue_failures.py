@@ -1,4 +1,4 @@
-"""Work queues with failed jobs, lost replies, cancelled calls, outages and upgrades."""
+"""Work queues with failed jobs, lost replies, cancelled calls and outages."""
 
 import asyncio
 import os
@@ -500,24 +500,6 @@ def test_put_many_tells_how_many_jobs_were_added_before_a_refusal(start):
         queue.put(b"x" * 400_000)
 
     assert raised.value.extra["done"] == queue.stats().waiting == 2
-
-
-@plain
-@pytest.mark.parametrize("node", [{"version": 5}], indirect=True)
-def test_jobs_wait_until_the_cluster_has_enabled_claims(start, node):
-    worker = start(retry_delay=HOUR)
-    worker.queue.put("job")
-    with pytest.raises(Unsupported, match="upgrade all nodes"):
-        worker.queue.put("later", delay=1)
-    with pytest.raises(Unsupported, match="upgrade all nodes"):
-        worker.get()
-
-    node.upgrade()
-    worker.cache.until(lambda: node.store.server.store.command_version > 5)
-    assert "claim_job" not in [request["op"] for request in node.requests]
-
-    assert worker.get().attempt == 1
-    assert "claim_job" in [request["op"] for request in node.requests]
 
 
 @plain

@@ -101,8 +101,9 @@ def test_a_leader_is_ready_while_it_applies_entries_in_time() -> None:
     state = server.raft.state
     timeout_ms = cluster.profile.election_ticks_max * cluster.profile.tick_ms
 
-    state.apply_paused = True
     cluster.request(leader, "set", key=b"a", value=b"1")
+    cluster.run_until(lambda: state.commit_index < state.log.last_index)
+    state.apply_paused = True
     cluster.run_until(lambda: server.store.last_applied < state.commit_index)
     assert has_caught_up(cluster, leader)
 

@@ -15,6 +15,7 @@ from raftcache.node.leadership.readiness import ReadinessTracker
 from raftcache.node.maintenance.cluster_clock import ClusterTime
 from raftcache.node.scheduler import Scheduler, Task
 from raftcache.raft.types import RaftOptions, Role
+from raftcache.store.model.commands import COMMAND_VERSION
 from tests.raftcache.raft.builders import append, core, leader, success, turn
 
 TICK_MS = 10
@@ -29,7 +30,7 @@ def node_with(raft):
     node.scheduler.next_tick_ms = TICK_MS
     node.has_lost_files = False
     node.storage = SimpleNamespace(has_room=True, ms_since_sync=float("inf"))
-    node.store = SimpleNamespace(last_applied=2, time_ms=0, command_version=1)
+    node.store = SimpleNamespace(last_applied=2, time_ms=0, command_version=COMMAND_VERSION)
     node.hears_majority = partial(NodeContext.hears_majority, node)
     return node
 

@@ -62,16 +62,3 @@ def test_a_snapshot_has_the_size() -> None:
 
     assert len(oldest(cluster)) == 1
     assert sizes(cluster) == {(10_000, 525)}
-
-
-def test_the_size_stays_while_a_member_has_an_earlier_release() -> None:
-    cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = 4
-    leader = cluster.elect()
-    configure(cluster, leader, history_bytes=16 * MIB)
-    cluster.run_ms(500)
-    assert sizes(cluster) == {None}
-
-    cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
-
-    cluster.run_until(lambda: sizes(cluster) == {(20_000, 16 * MIB)})

@@ -6,80 +6,147 @@ import pytest
 
 from orchestrator.hosting.supervision.supervisor import NEVER_RESTARTED
 from orchestrator.verification.simulation.cluster import SimulatedCluster
+from orchestrator.verification.simulation.invariants import messages
 from raftcache.common.system.parent_watch import ParentWatch
 from raftcache.node import main
+from raftcache.node.maintenance import versions as cluster_versions
 from raftcache.node.maintenance.state_check import GRID
 from raftcache.node.settings_file import Settings
-from raftcache.raft.types import EntryKind
+from raftcache.store import machine
 from raftcache.store.machine import StateDiverged
+from raftcache.store.model import commands
 from raftcache.store.model.commands import (
     COMMAND_VERSION,
     RaiseVersion,
     UnknownCommands,
     encode_commands,
-    stamp_of,
 )
 from raftcache.store.snapshots.format import UnknownContents
-from tests.support.simulated_nodes import elected, fill, keep_copies, lose, versions
+from tests.support.simulated_nodes import (
+    ask_with_retries,
+    elected,
+    fill,
+    keep_copies,
+    lose,
+    versions,
+)
 
-TTL: dict[str, Any] = {"op": "set", "key": b"k", "value": b"v", "ttl_ms": 1_000}
-
-
-def stamps(cluster: SimulatedCluster, name: str) -> list[int | None]:
-    """Return the stamps of the commands in a node's log."""
-    entries = cluster.process(name).server.raft.state.log.entries
-    return [stamp_of(entry.data) for entry in entries if entry.kind is EntryKind.COMMANDS]
-
-
-@pytest.mark.parametrize("old", ["n1", "n2"])
-def test_member_with_an_old_release_blocks_the_version_upgrade(old: str) -> None:
-    cluster = SimulatedCluster(1).up()
-    cluster.process(old).server.maintenance.versions.own = 1
-    leader = cluster.elect()
-    assert leader == "n3", "with this seed; an old leader would propose nothing new anyway"
-    cluster.run_ms(1_000)
-
-    for node in cluster.names:
-        reply = cluster.ask(node, **TTL)
-        assert (reply["error"], reply["applied"]) == ("unsupported", "no")
-        assert old in reply["message"]
-        assert cluster.ask(node, "set", key=b"k", value=b"v")["ok"]
-    assert versions(cluster) == {1}
-    assert set(stamps(cluster, leader)) == {None}
-    run = cluster.process(leader).server.store.begin_snapshot()
-    assert run.contents_version == 1
-    run.abort()
-
-    cluster.process(old).server.maintenance.versions.own = COMMAND_VERSION
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-    assert cluster.ask(old, **TTL)["ok"]
+NEXT = COMMAND_VERSION + 1
+APPEND: dict[str, Any] = {"op": "append", "key": b"k", "value": b"v"}
 
 
-def test_member_that_never_answered_blocks_the_version_upgrade() -> None:
+@pytest.fixture
+def next_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Invent a release that reads the next version, in which ``append`` is the new command."""
+    for module in (machine, cluster_versions, messages):
+        monkeypatch.setattr(module, "COMMAND_VERSION", NEXT)
+    monkeypatch.setattr(commands.Append, "since", NEXT)
+    for decoders in (commands._DECODERS, commands._STAMPED_DECODERS):
+        monkeypatch.setitem(decoders, bytes([0x93, NEXT]), commands._decoder(NEXT))
+
+
+def start(cluster: SimulatedCluster, name: str, version: int) -> None:
+    """Start or restart a node with a release that reads this version."""
+    if cluster.hosts[name].is_running:
+        cluster.kill(name)
+    cluster.start(name).server.maintenance.versions.own = version
+
+
+def led_by_n1(**others: int) -> SimulatedCluster:
+    """Return a cluster whose leader n1 reads the next version, and whose other nodes read these."""
     cluster = SimulatedCluster(1)
-    cluster.start("n1")
-    cluster.start("n2")
+    for name, version in {"n1": NEXT, **others}.items():
+        start(cluster, name, version)
+    if (leader := cluster.elect()) != "n1":
+        assert cluster.ask(leader, "leader_transfer", admin=True, to="n1")["ok"]
+    assert cluster.elect() == "n1"
+    return cluster
+
+
+def assert_waits_for(cluster: SimulatedCluster, names: str) -> None:
+    """Assert that only the new command is refused, with the names of these members."""
+    cluster.run_ms(1_000)
+    assert versions(cluster) == {COMMAND_VERSION}
+    for process in cluster.running:
+        reply = cluster.ask(process.name, **APPEND)
+        assert (reply["error"], reply["applied"]) == ("unsupported", "no")
+        assert reply["message"].endswith(f"confirmed for {names}: start or upgrade these nodes")
+        assert cluster.ask(process.name, "set", key=b"other", value=b"v", ttl_ms=1_000)["ok"]
+
+
+def assert_is_raised(cluster: SimulatedCluster) -> None:
+    cluster.run_until(lambda: versions(cluster) == {NEXT})
+    assert ask_with_retries(cluster, "n2", APPEND)["ok"]
+
+
+@pytest.mark.usefixtures("next_release")
+def test_the_next_version_waits_until_every_member_is_upgraded() -> None:
+    cluster = led_by_n1(n2=COMMAND_VERSION, n3=COMMAND_VERSION)
+    assert_waits_for(cluster, "n2, n3")
+    start(cluster, "n2", NEXT)
+    assert_waits_for(cluster, "n3")
+
+    start(cluster, "n3", NEXT)
+
+    assert_is_raised(cluster)
+
+
+@pytest.mark.usefixtures("next_release")
+def test_the_next_version_waits_for_a_member_that_never_answered() -> None:
+    cluster = led_by_n1(n2=NEXT)
+    assert_waits_for(cluster, "n3")
+
+    start(cluster, "n3", NEXT)
+
+    assert_is_raised(cluster)
+
+
+@pytest.mark.usefixtures("next_release")
+def test_the_next_version_waits_for_a_member_that_returns_with_the_previous_release() -> None:
+    cluster = led_by_n1(n2=NEXT, n3=COMMAND_VERSION)
+    start(cluster, "n2", COMMAND_VERSION)
     cluster.elect()
+    start(cluster, "n3", NEXT)
+    assert_waits_for(cluster, "n2")
 
-    reply = cluster.ask("n1", **TTL)
-    assert reply["error"] == "unsupported"
-    assert "n3" in reply["message"]
-    cluster.start("n3")
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-    assert cluster.ask("n3", **TTL)["ok"]
+    start(cluster, "n2", NEXT)
+
+    assert_is_raised(cluster)
 
 
+@pytest.mark.usefixtures("next_release")
+@pytest.mark.parametrize(
+    "request_",
+    [
+        {"op": "batch", "ops": [{"op": "incr", "key": b"n"}, APPEND]},
+        {"op": "txn", "else": [APPEND]},
+        {"op": "group", "do": [{"op": "group", "do": [APPEND]}]},
+    ],
+    ids=lambda request: request["op"],
+)
+def test_a_request_that_contains_a_new_command_waits_too(request_: dict[str, Any]) -> None:
+    cluster = led_by_n1(n2=NEXT)
+
+    reply = cluster.ask("n1", **request_)
+
+    assert (reply["error"], reply["applied"]) == ("unsupported", "no")
+    start(cluster, "n3", NEXT)
+    assert_is_raised(cluster)
+    assert cluster.ask("n1", **request_)["ok"]
+
+
+@pytest.mark.usefixtures("next_release")
 def test_cluster_version_never_decreases() -> None:
-    cluster, leader, _ = elected()
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
+    cluster = led_by_n1(n2=NEXT, n3=NEXT)
+    assert_is_raised(cluster)
     for name in cluster.names:
         cluster.kill(name)
-    others = [name for name in cluster.names if name != leader]
-    for name in others:
-        cluster.start(name)
+
+    cluster.start("n2")
+    cluster.start("n3")
     cluster.elect()
 
-    assert cluster.ask(others[0], **TTL)["ok"]
+    assert cluster.ask("n2", **APPEND)["ok"]
 
 
 def test_a_node_that_meets_a_version_that_it_does_not_know_stops() -> None:
@@ -201,72 +268,10 @@ def test_fatal_error_logs_advice_and_exits_with_a_no_restart_code(
     assert advice in caplog.text
 
 
-@pytest.mark.parametrize(
-    "request_",
-    [
-        {"op": "append", "key": b"k", "value": b"1"},
-        {"op": "incr", "key": b"k", "strict": True},
-        {"op": "delete_range", "prefix": b"k", "keep_bound": True},
-        {"op": "incr_float", "key": b"k", "by": b"1"},
-        {"op": "copy", "key": b"k", "target": b"other"},
-        {"op": "set_deadline", "key": b"k", "ttl_ms": 1},
-        {"op": "mark", "key": b"k"},
-        {"op": "group", "do": [{"op": "delete", "key": b"k"}]},
-        {"op": "txn", "then": [{"op": "stat", "key": b"k"}]},
-    ],
-    ids=lambda request: request["op"],
-)
-def test_operations_of_version_5_wait_for_all_members(request_: dict[str, object]) -> None:
-    cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = 4
-    leader = cluster.elect()
-    cluster.run_until(lambda: versions(cluster) == {4})
-
-    reply = cluster.ask(leader, **request_)
-
-    assert (reply["error"], reply["applied"]) == ("unsupported", "no")
-    assert "n1" in reply["message"]
-    cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-    assert cluster.ask(leader, **request_)["ok"]
-
-
-LONG = b"k" * 1_025
-
-
-@pytest.mark.parametrize("version", [1, 5])
-@pytest.mark.parametrize(
-    "request_",
-    [
-        {"op": "set", "key": LONG, "value": b"1"},
-        {"op": "incr", "key": LONG},
-        {"op": "copy", "key": b"k", "target": LONG},
-        {"op": "batch", "ops": [{"op": "set", "key": LONG, "value": b"1"}]},
-        {"op": "txn", "else": [{"op": "append", "key": LONG, "value": b"1"}]},
-        {"op": "group", "do": [{"op": "group", "do": [{"op": "incr", "key": LONG}]}]},
-    ],
-    ids=lambda request: request["op"],
-)
-def test_long_keys_wait_for_all_members(request_: dict[str, object], version: int) -> None:
-    cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = version
-    leader = cluster.elect()
-    cluster.run_until(lambda: versions(cluster) == {version})
-
-    reply = cluster.ask(leader, **request_)
-
-    assert (reply["error"], reply["applied"]) == ("unsupported", "no")
-    assert reply["message"].startswith("a key of more than 1024 bytes needs support on every node")
-    assert cluster.ask(leader, op="set", key=LONG[1:], value=b"1")["ok"]
-    assert cluster.ask(leader, op="delete", key=LONG)["deleted"] == 0
-    cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-    assert cluster.ask(leader, **request_)["ok"]
-
-
+@pytest.mark.usefixtures("next_release")
 def test_a_restarted_leader_calls_no_operation_unsupported_before_it_has_applied_its_log():
     cluster, _, _ = elected()
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
+    assert_is_raised(cluster)
     for name in cluster.names:
         cluster.kill(name)
     for name in cluster.names[:2]:
@@ -275,7 +280,7 @@ def test_a_restarted_leader_calls_no_operation_unsupported_before_it_has_applied
     cluster.run_until(lambda: any(process.server.raft.is_leader for process in cluster.running))
     [leader] = [process.name for process in cluster.running if process.server.raft.is_leader]
 
-    reply = cluster.ask(leader, "session_open", ttl_ms=1_000)
+    reply = cluster.ask(leader, **APPEND)
 
     assert (reply["error"], reply["applied"]) == ("overloaded", "no")
 

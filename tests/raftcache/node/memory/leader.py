@@ -27,10 +27,10 @@ def put(key, size=SIZE):
 class Leader:
     """A real store with the keys 0, 1, 2 and so on, in a cache with room for eight keys."""
 
-    def __init__(self, keys=8, version=c.COMMAND_VERSION, **settings):
+    def __init__(self, keys=8, **settings):
         usual = {"cache_bytes": 8 * SIZE, "eviction": "none", "never_evict": (JOBS.decode(),)}
         limits = LimitSettings(**usual | {"max_job_percent": 100} | settings)
-        self.store = Store(version=version).machine
+        self.store = Store().machine
         self.store.keyspace.table.protect(limits.protected_prefixes, keys_max=1)
         at(self.store, 1, *[put(b"%d" % number) for number in range(keys)])
         self.node = node = Mock(store=self.store, limits=limits, server_id="n1", now_ms=0)

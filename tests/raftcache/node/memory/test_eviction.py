@@ -9,7 +9,7 @@ from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.raft.types import EntryKind
 from raftcache.settings import Eviction
 from raftcache.store.model.commands import EvictByPolicy, decode_commands
-from tests.support.simulated_nodes import alarms, ready, versions
+from tests.support.simulated_nodes import ready
 
 from .full_cache import CACHE_BYTES, POLICIES, VALUE, keys, limit, put, weight
 
@@ -349,18 +349,6 @@ def test_evictable_bytes_leave_out_pinned_keys_after_every_kind_of_change() -> N
             if record.deadline_ms or one == b"plain"
         )
         assert cluster.ask(leader, "status")["sizes"]["evictable_bytes"] == expected
-
-
-@pytest.mark.parametrize("version", [2, 3])
-def test_memory_limit_is_not_enforced_until_the_cluster_supports_eviction(version) -> None:
-    cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = version
-    leader = cluster.elect()
-    cluster.run_until(lambda: versions(cluster) == {version})
-    limit(cluster, "none", 100)
-
-    assert put(cluster, leader, b"k").get("error") == (None if version == 2 else "over_quota")
-    assert alarms(cluster, leader) == ([] if version == 2 else ["over_quota"])
 
 
 def test_reads_within_the_log_are_counted_once() -> None:

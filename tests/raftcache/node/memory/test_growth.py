@@ -30,10 +30,10 @@ HOUR_MS = 3_600_000
 class Commands:
     """Draws commands on a few keys; with ``lifetimes``, they get deadlines and sessions too."""
 
-    def __init__(self, seed, *, lifetimes, version=c.COMMAND_VERSION):
+    def __init__(self, seed, *, lifetimes):
         self.random, self.lifetimes = Random(seed), lifetimes
         self.store = StateMachine()
-        self.apply(c.RaiseVersion(version), *[c.OpenSession(HOUR_MS)] * 2)
+        self.apply(c.RaiseVersion(c.COMMAND_VERSION), *[c.OpenSession(HOUR_MS)] * 2)
         self.sent = []
 
     def apply(self, *commands):
@@ -297,8 +297,8 @@ def test_data_that_replaces_locks_takes_no_more_than_their_reserve(limit):
     assert 8_000 < commands.store.data_bytes <= 8_000 + limit // 8
 
 
-def leader_with_one_evictable_key(eviction, *writes, version=c.COMMAND_VERSION):
-    commands = Commands(0, lifetimes=False, version=version)
+def leader_with_one_evictable_key(eviction, *writes):
+    commands = Commands(0, lifetimes=False)
     commands.apply(*writes)
     leader = Leader(commands, eviction)
     leader.limit(commands.store.data_bytes)
@@ -314,14 +314,13 @@ def finish_within_limit(leader):
     assert (leader.unapplied, leader.waiting) == ([], [])
 
 
-@pytest.mark.parametrize("version", [7, c.COMMAND_VERSION])
 @pytest.mark.parametrize("eviction", POLICIES)
 @pytest.mark.parametrize("persist", [c.Expire, c.SetDeadline])
 @pytest.mark.parametrize("proposer", ["this leader", "former leader", "with a higher limit"])
-def test_key_is_not_evicted_after_an_unapplied_persist(version, eviction, persist, proposer):
+def test_key_is_not_evicted_after_an_unapplied_persist(eviction, persist, proposer):
     key = b"a" if eviction.startswith("volatile") else b"a~pinned"
     write = c.SetExpiring(key, bytes(1_000), HOUR_MS)
-    leader = leader_with_one_evictable_key(eviction, write, version=version)
+    leader = leader_with_one_evictable_key(eviction, write)
     if proposer == "former leader":
         leader.unapplied.append([persist(key, None)])
         leader.log.last_index += 1
@@ -341,9 +340,8 @@ def test_key_is_not_evicted_after_an_unapplied_persist(version, eviction, persis
 PUSH = c.CollectionWrite(b"a", "list", Push([b"x", bytes(5_000)]), quiet=False)
 
 
-@pytest.mark.parametrize("version", [7, c.COMMAND_VERSION])
-def test_list_that_is_being_popped_is_evicted_before_its_memory_is_used(version):
-    leader = leader_with_one_evictable_key("allkeys-lru", PUSH, version=version)
+def test_list_that_is_being_popped_is_evicted_before_its_memory_is_used():
+    leader = leader_with_one_evictable_key("allkeys-lru", PUSH)
     leader.offer(c.CollectionWrite(b"a", "list", Pop(), quiet=False))
 
     leader.offer(c.Set(b"b", bytes(4_000)))

@@ -131,12 +131,3 @@ def test_each_reservation_evicts_a_part_and_the_commit_evicts_nothing(monkeypatc
     ]
 
     assert steps == [(False, 7), (False, 5), (True, 3), (True, 9)]
-
-
-def test_in_version_8_the_step_reserve_is_refused_and_the_transaction_stays_open():
-    store = MemoryStore(version=8)
-    store.ask("redis_transaction", step="begin", databases=[15])
-    store.ask("redis_transaction", step="execute", do=[put(0)])
-
-    assert store.ask("redis_transaction", step="reserve")["error"] == "unsupported"
-    assert store.ask("redis_transaction", step="commit")["ok"]

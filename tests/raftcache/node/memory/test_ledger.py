@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from raftcache.node.memory import admission
 from raftcache.node.memory.memory_alarms import CACHE, JOB_SHARE, WORKERS_RESERVE
-from raftcache.node.memory.quota import GROWTH_MAX, JOB_RESERVE_VERSION
+from raftcache.node.memory.quota import GROWTH_MAX
 from raftcache.settings import JOB_SHARE_SETTING
 from raftcache.store.machine import StateMachine
 from raftcache.store.model import commands as c
@@ -216,21 +216,14 @@ def test_a_refusal_raises_an_alarm_unless_the_write_could_never_fit(
     assert [refusal.limit for refusal in leader.node.outbox.refusals] == alarms
 
 
-@pytest.mark.parametrize(
-    ("settings", "has_reserve"),
-    [
-        ({"version": JOB_RESERVE_VERSION}, True),
-        ({"version": JOB_RESERVE_VERSION - 1}, None),
-        ({"never_evict": ()}, True),
-    ],
-)
-def test_a_refusal_tells_the_gateway_what_else_it_can_try(settings, has_reserve):
+@pytest.mark.parametrize("settings", [{}, {"never_evict": ()}])
+def test_a_refusal_tells_the_gateway_what_else_it_can_try(settings):
     leader = Leader(**settings)
 
     leader.offer(put(b"a", 8 * SIZE), op="redis_transaction")
 
     fields = leader.node.replies.refuse.call_args.kwargs
-    assert (fields["eviction"], fields.get("has_job_reserve")) == ("none", has_reserve)
+    assert (fields["eviction"], fields.get("has_job_reserve")) == ("none", True)
 
 
 @pytest.mark.parametrize(("excess", "steps"), [(0, []), (1, [1]), (100 * SIZE, [100])])
@@ -260,14 +253,6 @@ def test_a_request_that_rewrites_too_much_may_be_split_by_its_client(monkeypatch
 
     (_, code, _), fields = leader.node.replies.refuse.call_args
     assert (code, fields) == ("too_large", {"in_operation": False})
-
-
-@pytest.mark.parametrize(("version", "outcome"), [(2, "admitted"), (3, "refused")])
-def test_the_limit_applies_from_the_first_version_that_can_evict(version, outcome):
-    leader = Leader(keys=12, version=version, eviction="allkeys-lru")
-
-    assert leader.quota.evict_excess(leader.propose) == (version == 3)
-    assert leader.offer(put(b"a", 20 * SIZE)) == outcome
 
 
 def test_a_write_that_fits_easily_does_not_overtake_a_waiting_write_of_its_turn():

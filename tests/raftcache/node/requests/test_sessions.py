@@ -18,9 +18,6 @@ from tests.support.simulated_nodes import (
     ready,
 )
 
-VERSION = 3
-"""The version of commands that sessions came with."""
-
 
 def is_alive(cluster: SimulatedCluster, node: str, session: int) -> bool:
     """Return whether a session is alive, which also renews it."""
@@ -218,30 +215,6 @@ def test_concurrent_keepalives_share_an_entry() -> None:
 
     assert all(call.reply["ok"] for call in calls)
     assert cluster.process(leader).server.raft.state.log.last_index - before <= 20
-
-
-def test_sessions_are_unsupported_until_every_node_is_upgraded() -> None:
-    cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = VERSION - 1
-    cluster.elect()
-    cluster.run_ms(1_000)
-
-    for node in ("n2", "n3"):
-        for request in (
-            {"op": "session_open", "ttl_ms": 500},
-            {"op": "session_keepalive", "session": 1},
-            incr(1, 1),
-            {"op": "batch", "session": 1, "ops": [{"op": "incr", "key": b"n", "seq": 1}]},
-        ):
-            reply = cluster.ask(node, **request)
-            assert (reply["error"], reply["applied"]) == ("unsupported", "no")
-            assert "n1" in reply["message"]
-    cluster.process("n1").server.maintenance.versions.own = VERSION
-    cluster.run_until(
-        lambda: all(p.server.store.command_version >= VERSION for p in cluster.running)
-    )
-
-    assert open_session(cluster, "n1") == 1
 
 
 def test_status_reports_the_session_count() -> None:

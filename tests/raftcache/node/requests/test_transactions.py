@@ -7,7 +7,6 @@ import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from orchestrator.verification.simulation.world.calls import routing_id
-from raftcache.store.model.commands import COMMAND_VERSION
 from tests.support.simulated_nodes import ready
 
 FENCE = {"key": "lock", "create_rev": 1}
@@ -17,14 +16,6 @@ TXN: dict[str, Any] = {
     "then": [{"op": "incr", "key": "n"}, {"op": "set", "key": "a", "value": "1"}],
     "else": [{"op": "incr", "key": "m"}],
 }
-NEWER: list[dict[str, Any]] = [
-    TXN,
-    {"op": "delete_range", "prefix": "x"},
-    {"op": "set", "key": "k", "value": "v", "ttl_ms": 50, "sliding": True},
-    {"op": "incr", "key": "k", "fence": FENCE},
-    {"op": "batch", "ops": [{"op": "incr", "key": "k"}, {"op": "delete_range", "prefix": "x"}]},
-    {"op": "compact"},
-]
 
 
 def ask_in_json(cluster: SimulatedCluster, node: str, request: dict[str, Any]) -> Any:
@@ -75,24 +66,3 @@ def test_fence_is_checked_at_apply_time() -> None:
     assert lost.reply["deleted"] == 1
     assert (guarded.reply["error"], guarded.reply["applied"]) == ("fenced", "no")
     assert not cluster.ask(leader, "get", key=b"guarded")["found"]
-
-
-@pytest.mark.parametrize("newer", NEWER, ids=[str(number) for number in range(len(NEWER))])
-def test_transactions_are_unsupported_until_every_member_is_upgraded(newer: dict[str, Any]) -> None:
-    cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = 2
-    leader = cluster.elect()
-    cluster.run_until(lambda: {p.server.store.command_version for p in cluster.running} == {2})
-
-    admin = newer["op"] == "compact"
-    for node in cluster.names:
-        reply = cluster.ask(node, admin=admin, **newer)
-        assert (reply["error"], reply["applied"]) == ("unsupported", "no")
-        assert "n1" in reply["message"]
-    assert cluster.ask(leader, "set", key=b"k", value=b"v", ttl_ms=500)["ok"]
-
-    cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
-    cluster.run_until(
-        lambda: {p.server.store.command_version for p in cluster.running} == {COMMAND_VERSION}
-    )
-    assert cluster.ask("n1", admin=admin, **newer).get("error") != "unsupported"

@@ -1,16 +1,12 @@
 """Limits of watches: the history, the number per node and per turn, the cluster version."""
 
-from typing import Any
-
 import msgspec
 import pytest
 
 from orchestrator.verification.simulation.cluster import SimulatedCluster
 from raftcache.node.interfaces import ADMIN_SOCKET, CLIENT_SOCKET
 from raftcache.node.requests import watches
-from raftcache.node.requests.watches import GRACE_MS
-from raftcache.store.model.commands import COMMAND_VERSION
-from tests.support.simulated_nodes import ready, versions
+from tests.support.simulated_nodes import ready
 
 from .watching import events_of, follow, is_empty, start_watch, watches_of
 
@@ -160,24 +156,14 @@ def test_watches_answered_per_turn_are_limited(monkeypatch: pytest.MonkeyPatch) 
     assert len(waiting) > len(calls) // 4
 
 
-@pytest.mark.parametrize("node", ["n1", "n3"])
-def test_a_cluster_of_mixed_releases_has_no_watches_yet(node: str) -> None:
+@pytest.mark.parametrize("start", [{}, {"from_rev": 1}], ids=["from now", "from the first"])
+def test_a_watch_that_arrives_before_the_first_leader_reports_the_first_write(start) -> None:
     cluster = SimulatedCluster(1).up()
-    cluster.process("n1").server.maintenance.versions.own = 2
-    cluster.elect()
-    cluster.run_ms(1_000)
+    calls = [cluster.request(node, "watch", key=b"a", **start) for node in cluster.names]
 
-    refused = cluster.ask(node, "watch", key=b"a", from_rev=1, wait_ms=0)
-    assert (refused["error"], refused["applied"]) == ("unsupported", "no")
-    fields: dict[str, Any] = {"key": b"a", "wait_ms": 60_000 - GRACE_MS}
-    from_now = cluster.request(node, "watch", **fields)
-    from_the_past = cluster.request(node, "watch", **fields, from_rev=1)
-    cluster.run_until(lambda: len(watches_of(cluster, node)) == 2)
-    cluster.ask("n2", "set", key=b"a", value=b"1")
-    cluster.process("n1").server.maintenance.versions.own = COMMAND_VERSION
-    cluster.run_until(lambda: versions(cluster) == {COMMAND_VERSION})
-    cluster.ask("n2", "set", key=b"a", value=b"2")
-    cluster.run_until(lambda: from_now.done)
+    leader = cluster.elect()
+    cluster.run_until(lambda: all(len(watches_of(cluster, node)) for node in cluster.names))
+    cluster.ask(leader, "set", key=b"a", value=b"1")
+    cluster.run_until(lambda: all(call.done for call in calls))
 
-    assert events_of(from_now.reply) == [("set", 2, b"a", b"2")]
-    assert (from_the_past.reply["error"], from_the_past.reply["oldest"]) == ("compacted", 2)
+    assert [events_of(call.reply) for call in calls] == [[("set", 1, b"a", b"1")]] * 3

@@ -310,7 +310,7 @@ def test_log_of_a_full_cache_outlasts_the_transfers(
     sizes = {"cache_bytes": cache_kib * KIB, "request_bytes": request_kib * KIB}
     sizes |= {"chunk_bytes": KIB, "applied_bytes": len(VALUE)}
     profile = msgspec.structs.replace(SMALL, nodes=nodes, eviction="allkeys-lru", **sizes)
-    cluster, leader, followers = elected(2, profile)
+    cluster, leader, followers = elected(1, profile)
     writer = Writer(cluster)
     writer.key_count = 10**9
     away = followers[: nodes // 2]
