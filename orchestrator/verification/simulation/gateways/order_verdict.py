@@ -61,10 +61,16 @@ def _check_copy(exchange: Exchange, model: ModelStore) -> None:
 
 
 def _check_replies_behind_failure(exchange: Exchange) -> None:
-    """Check that all later commands have failed, if the gateway had read them by then."""
+    """Check that all later commands have failed, if the gateway had read them by then.
+
+    A transaction still begins and queues its commands, or they would run singly. Only its ``EXEC``
+    must fail, which it does with a null reply if its ``WATCH`` has failed.
+    """
     if exchange.last_read_us <= exchange.first_answered_us:
         has_failed = False
-        for reply in exchange.replies:
+        for (name, *_), reply in zip(exchange.commands, exchange.replies, strict=False):
             is_error = isinstance(reply, ErrorReply)
-            assert is_error or not has_failed, f"commands behind a timeout fail: {exchange}"
+            has_run = not (is_error or name == "MULTI" or reply == "QUEUED")
+            has_run &= (name, reply) != ("EXEC", None)
+            assert not (has_run and has_failed), f"commands behind a timeout fail: {exchange}"
             has_failed = has_failed or (is_error and reply.gives_up)
