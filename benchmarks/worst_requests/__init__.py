@@ -306,9 +306,9 @@ def _without_keys(size: int) -> Iterator[Case]:
         "conditions": {"op": "group", "compare": [compare] * (size - 1), "do": [_nested(1)]},
         "nested groups": _nested(size + 1),
         "the longest time": {"op": "session_open", "ttl_ms": SESSION_TTL_MS_MAX},
-        "long endpoints": {"op": "member_add", **member},
+        "long endpoints": {"op": "member_change", "add": [member]},
         "an unknown member": {"op": "member_replace", **member},
-        "an unknown name": {"op": "member_remove", "id": "n9"},
+        "an unknown name": {"op": "member_change", "remove": ["n9"]},
         "long names": {"op": "member_change", "remove": [_NAME] * MEMBERS_MAX},
         "a long name": {"op": "leader_transfer", "to": _NAME},
         "a cursor": {"op": "redis_cursor", "name": "1", "value": b"k" * KEY_BYTES_MAX},
@@ -332,7 +332,7 @@ def _without_keys(size: int) -> Iterator[Case]:
     }
     for title, request in requests.items():
         yield Case(request["op"], title, partial(_constant, request))
-    for op in ("ping", "status", "members", "fault_clear", "fault_list"):
+    for op in ("ping", "status", "members", "fault_list"):
         yield Case(op, "no arguments", partial(_constant, {"op": op}))
     yield Case(
         "session_keepalive", "a session", lambda send: {"op": "session_keepalive", **_session(send)}

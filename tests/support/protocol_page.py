@@ -24,9 +24,7 @@ HEADER = ("node", "term", "leader")
 """Every reply has these fields and the id of its request. Only the first example shows them."""
 ANYTHING = "…"
 """A placeholder that matches any value."""
-VOLATILE = frozenset(
-    {"hold_index", "node", "term", "leader", "message", "digest", "at", "build", "cluster"}
-)
+VOLATILE = frozenset({"node", "term", "leader", "message", "digest", "at", "build", "cluster"})
 AT_MOST = frozenset({"ttl_ms", "store_rev", "next_rev"})
 """A time is shown as it begins; a node that answers by itself may not have applied all yet."""
 

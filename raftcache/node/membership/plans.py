@@ -32,11 +32,7 @@ class PlanRefused(Exception):  # noqa: N818 - as `Refused`: no error of ours
 
 
 def change(
-    present: Configuration,
-    add: Sequence[NewNode],
-    remove: Collection[ServerId],
-    *,
-    promote: bool = True,
+    present: Configuration, add: Sequence[NewNode], remove: Collection[ServerId]
 ) -> Configuration | None:
     """Return the configuration that starts a change.
 
@@ -47,7 +43,6 @@ def change(
         present: the configuration to change; not joint.
         add: the new members.
         remove: the incarnations to remove.
-        promote: whether new members vote once they have caught up.
 
     Returns:
         None if the change is complete or under way already.
@@ -65,7 +60,7 @@ def change(
         if gone in present.learners:
             draft.drop(gone)
     for newcomer in add:
-        draft.seat(newcomer, remove, promote=promote)
+        draft.seat(newcomer, remove)
     leaving = [voter for voter in present.voters if voter in remove]
     draft.leave_with_learners(leaving)
     target = draft.finish()
@@ -177,7 +172,7 @@ class _Draft:
         self._learners.discard(member.server_id)
         self._voters.add(member.server_id)
 
-    def seat(self, newcomer: NewNode, removed: Collection[ServerId], *, promote: bool) -> None:
+    def seat(self, newcomer: NewNode, removed: Collection[ServerId]) -> None:
         """Add a node, unless there is a member of this name."""
         for _, member in sorted(self._members.items()):
             if member.server_id in removed:
@@ -190,12 +185,10 @@ class _Draft:
                     f"{member.node_id} is a member at {member.peer_endpoint} (clients: "
                     f"{member.client_endpoint}): replace it, or choose another name"
                 )
-            if promote and member.server_id in self._learners:
+            if member.server_id in self._learners:
                 self._waiting.add(member.server_id)
             return
-        added = self._learner(*newcomer)
-        if promote:
-            self._waiting.add(added.server_id)
+        self._waiting.add(self._learner(*newcomer).server_id)
 
     def leave_with_learners(self, leaving: list[ServerId]) -> None:
         """Remove voters, now or together with the promotion of learners."""

@@ -21,7 +21,7 @@ from tests.support.views import THREE_READY
 
 from .scripted import FOREVER_SECONDS, GONE
 
-ADD = {"op": "member_add", "id": "n4", "peer": GONE, "client": GONE}
+REPLACE = {"op": "member_replace", "id": "n4", "peer": GONE, "client": GONE}
 
 
 @pytest.fixture
@@ -64,21 +64,21 @@ def test_a_change_is_repeated_with_the_name_of_the_member_as_its_id(cluster, fir
     answers = iter([first, {"members": []}])
     access, state, [node] = cluster(lambda *_: next(answers))
 
-    assert MembershipRequests(access, state).commit(ADD).members == []
+    assert MembershipRequests(access, state).commit(REPLACE).members == []
     assert [request["id"] for request in node.requests] == ["n4", "n4"]
 
 
 def test_a_change_is_repeated_at_another_node_if_the_first_one_ends(cluster):
     access, state, _ = cluster(lambda node, _request: node.die(), member("n2", "n2"))
 
-    assert MembershipRequests(access, state).commit(ADD).of("n2")
+    assert MembershipRequests(access, state).commit(REPLACE).of("n2")
 
 
 def test_an_invalid_change_is_not_repeated(cluster):
     access, state, [node] = cluster(lambda *_: refusal("bad_request"))
 
     with pytest.raises(UsageError, match="the cluster refused: as scripted"):
-        MembershipRequests(access, state).commit(ADD)
+        MembershipRequests(access, state).commit(REPLACE)
     assert len(node.requests) == 1
 
 
@@ -89,7 +89,7 @@ def test_requests_fail_at_the_deadline_if_no_node_runs(cluster, monkeypatch):
     with pytest.raises(NoQuorum, match="there is no leader"):
         MembershipRequests(access, state).members()
     with pytest.raises(TryAgain, match=r"not committed after \d+ s"):
-        MembershipRequests(access, state).commit(ADD)
+        MembershipRequests(access, state).commit(REPLACE)
 
 
 @pytest.mark.parametrize(

@@ -48,7 +48,7 @@ def test_an_id_of_0_is_kept():
     node = FakeNode(lambda _node, request: {"echo": request["id"]})
     with node, closing(Prober({"n1": node.endpoint})) as prober:
         for number in (0, "n4"):
-            asked = prober.ask(["n1"], {"op": "member_add", "id": number}, FOREVER_SECONDS)
+            asked = prober.ask(["n1"], {"op": "member_replace", "id": number}, FOREVER_SECONDS)
             assert asked["n1"]["echo"] == number
 
 

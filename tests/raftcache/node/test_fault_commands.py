@@ -1,4 +1,4 @@
-"""The operations ``fault_set``, ``fault_clear`` and ``fault_list``."""
+"""The operations ``fault_set`` and ``fault_list``."""
 
 import random
 from typing import Any
@@ -30,7 +30,7 @@ def asked(cluster: SimulatedCluster, op: str, **fields: Any) -> dict[str, Any]:
 def test_faults_are_forbidden_where_chaos_is_not_enabled_and_the_setting_is_named() -> None:
     cluster, _, _ = elected()
 
-    for op, fields in (("fault_set", {"rules": [CUT]}), ("fault_clear", {}), ("fault_list", {})):
+    for op, fields in (("fault_set", {"rules": [CUT]}), ("fault_list", {})):
         reply = asked(cluster, op, **fields)
         assert (reply["error"], reply["applied"]) == ("forbidden", "no")
         assert "chaos: {enabled: true}" in reply["message"]
@@ -58,11 +58,11 @@ def test_fault_set_replaces_the_rules_and_publishes_an_event() -> None:
     assert cluster.published["n1", "fault_set"] == 2
 
 
-def test_fault_clear_removes_all_rules_and_publishes_an_event() -> None:
+def test_an_empty_list_removes_all_rules_and_publishes_an_event() -> None:
     cluster = allowed()
     asked(cluster, "fault_set", rules=[CUT])
 
-    assert asked(cluster, "fault_clear")["rules"] == []
+    assert asked(cluster, "fault_set", rules=[])["rules"] == []
 
     assert cluster.published["n1", "fault_cleared"] == 1
     assert cluster.ask("n1", "status")["faults"] == []

@@ -30,7 +30,7 @@ SEEDS: list[dict[str, Any]] = [
     {"op": "range", "prefix": b"a", "keys_only": True, "count_only": True},
     {"op": "batch", "ops": [{"op": "set", "key": b"k", "value": b""}, {"op": "x"}, [], None]},
     {"op": "hash", "at": 7},
-    {"op": "member_add", "id": "n4", "peer": "tcp://a:1", "client": "tcp://a:2"},
+    {"op": "member_replace", "id": "n4", "peer": "tcp://a:1", "client": "tcp://a:2"},
 ]  # fmt: skip
 
 

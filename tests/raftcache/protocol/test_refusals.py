@@ -27,7 +27,7 @@ FENCE = {"key": "lock", "create_rev": 7}
 COMPARE = {"key": "k", "field": "mod_rev", "cmp": "=", "to": 3}
 VALUE = {"key": "k", "field": "value", "cmp": "=", "to": "v"}
 EXISTS = {"key": "k", "field": "exists", "cmp": "=", "to": True}
-ADD = {"op": "member_add", "peer": "tcp://a:1", "client": "tcp://a:2"}
+REPLACE = {"op": "member_replace", "peer": "tcp://a:1", "client": "tcp://a:2"}
 
 TABLE: list[tuple[dict[str, Any], str, str]] = [
     # What every request has
@@ -204,9 +204,9 @@ TABLE: list[tuple[dict[str, Any], str, str]] = [
     # hash and administration
     ({"op": "hash", "at": -1}, "bad_request", "`at`"),
     ({"op": "hash", "at": "x"}, "bad_request", "`at`"),
-    ({"op": "member_add"}, "bad_request", "`peer` is missing"),
-    (ADD | {"learner": 1}, "bad_request", "`learner`"),
-    (ADD | {"port": 1}, "unsupported", "unknown field `port`"),
+    ({"op": "member_replace"}, "bad_request", "`peer` is missing"),
+    (REPLACE | {"incarnation": "1"}, "bad_request", "`incarnation`"),
+    (REPLACE | {"port": 1}, "unsupported", "unknown field `port`"),
     ({"op": "leader_transfer", "to": 2}, "bad_request", "`to` must be a string"),
     ({"op": "compact", "to": -1}, "bad_request", "`to` must be a whole number from 0"),
     ({"op": "compact", "to": "x"}, "bad_request", "`to` must be a whole number from 0"),

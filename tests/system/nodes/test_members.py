@@ -24,7 +24,7 @@ def test_cluster_survives_member_add_disk_loss_and_removal(
 
         added = new_node(nodes, 9)
         peer, client = added.values["peer_endpoint"], added.client_endpoint
-        administer(nodes, "member_add", id="n9", peer=peer, client=client)
+        administer(nodes, "member_change", add=[{"id": "n9", "peer": peer, "client": client}])
         added.start()
         assert voters(nodes) == ["n1#1", "n2#1", "n3#1", "n9#2"]
         write(nodes, "b")
@@ -38,7 +38,7 @@ def test_cluster_survives_member_add_disk_loss_and_removal(
         nodes.wait_ready()
         nodes.assert_equal_hashes()
 
-        administer(nodes, "member_remove", id="n9")
+        administer(nodes, "member_change", remove=["n9"])
         wait_until(lambda: role(nodes, "n9") == "removed", "n9 knows that it was removed")
         assert len(voters(nodes)) == 3
         write(nodes, "d")

@@ -213,8 +213,13 @@ def test_a_wrong_field_is_named(
     "fields",
     [
         {"op": "leader_transfer"},
-        {"op": "member_remove", "id": "n1"},
-        {"op": "member_add", "id": "n9", "peer": f"tcp://{NOWHERE}", "client": f"tcp://{NOWHERE}"},
+        {"op": "member_change", "remove": ["n1"]},
+        {
+            "op": "member_replace",
+            "id": "n1",
+            "peer": f"tcp://{NOWHERE}",
+            "client": f"tcp://{NOWHERE}",
+        },
         {"op": "fault_set", "rules": []},
         {"op": "snapshot"},
         {"op": "compact"},

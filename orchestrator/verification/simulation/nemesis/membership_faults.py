@@ -23,9 +23,9 @@ def member_add(faults: FaultInjector, random: Random) -> bool:
     """Add a node on a new host; it may ask to join before it was announced."""
     if _settled(faults) is None or len(faults.cluster.hosts) >= HOSTS_MAX:
         return False
-    _add_host(faults, random, "member_add")
+    _add_host(faults, random)
     if faults.cluster.profile.add_two_nodes and len(faults.cluster.hosts) < HOSTS_MAX:
-        _add_host(faults, random, "member_add")
+        _add_host(faults, random)
     return True
 
 
@@ -34,7 +34,7 @@ def member_remove(faults: FaultInjector, random: Random) -> bool:
     present = _settled(faults)
     if present is None or len(present.voters) <= VOTERS_MIN:
         return False
-    _request(faults, "member_remove", id=name_of(random.choice(present.voters)))
+    _request(faults, "member_change", remove=[name_of(random.choice(present.voters))])
     return True
 
 
@@ -43,7 +43,7 @@ def member_replace(faults: FaultInjector, random: Random) -> bool:
     present = _settled(faults)
     if present is None or len(faults.cluster.hosts) >= HOSTS_MAX:
         return False
-    _add_host(faults, random, "member_replace", name_of(random.choice(present.voters)))
+    _add_host(faults, random, name_of(random.choice(present.voters)))
     return True
 
 
@@ -109,9 +109,12 @@ def _request(faults: FaultInjector, op: str, **fields: Any) -> None:
     cluster.members_changed = True
 
 
-def _add_host(faults: FaultInjector, random: Random, op: str, replaced: str = "") -> None:
+def _add_host(faults: FaultInjector, random: Random, replaced: str = "") -> None:
     """Request a place for a new host, and start it soon."""
     member = new_host(faults.cluster)
-    names = {"id": replaced, "to": member.node_id} if replaced else {"id": member.node_id}
-    _request(faults, op, **names, peer=member.peer_endpoint, client=member.client_endpoint)
+    endpoints = {"peer": member.peer_endpoint, "client": member.client_endpoint}
+    if replaced:
+        _request(faults, "member_replace", id=replaced, to=member.node_id, **endpoints)
+    else:
+        _request(faults, "member_change", add=[{"id": member.node_id, **endpoints}])
     faults.after(random.randint(0, 20_000), partial(faults.start, member.node_id))

@@ -72,7 +72,7 @@ def leader_asked_too_early(cluster: SimulatedCluster) -> FaultInjector:
     gone = next(name for name in others if name != new)
     cluster.network.cuts = isolated([new, leader, gone])
     faults.member_call = cluster.request(
-        new, "member_remove", admin=True, id=gone, timeout_ms=TIMEOUT_MS
+        new, "member_change", admin=True, remove=[gone], timeout_ms=TIMEOUT_MS
     )
     cluster.members_changed = True
     cluster.run_ms(20)

@@ -30,7 +30,7 @@ from tests.support.paths import ROOT
 REQUESTS = [row.request for row in operations.OPERATIONS.values()]
 RESULTS = [*get_args(results.Result), results.WatchResult, outcome.StreamOutcome, ReplyHeader]
 ITEMS = [results.ItemWithLifetime, results.CollectionItem]
-LEFT_TO_DEFAULTS = {"v", "timeout_ms", "forward", "b64", "hold_index"}
+LEFT_TO_DEFAULTS = {"v", "timeout_ms", "forward", "b64"}
 
 
 def kinds(annotation):

@@ -12,7 +12,14 @@ from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.world.process import Process
 from raftcache.errors import StateLost
 from raftcache.protocol.join import JoinRequest, encode_join_frame
-from tests.raftcache.node.membership.changes import add, administer, configuration, joinable, settle
+from tests.raftcache.node.membership.changes import (
+    add,
+    administer,
+    configuration,
+    joinable,
+    new_member,
+    settle,
+)
 from tests.support.simulated_nodes import SNAPPY, base_index, commit_index, elected, fill
 
 MEMORY = Profile(durability="memory")
@@ -38,14 +45,7 @@ def test_a_node_may_be_started_before_it_is_added() -> None:
     cluster.start(member.node_id)
     cluster.run_ms(1_000)
 
-    reply = administer(
-        cluster,
-        leader,
-        "member_add",
-        id=member.node_id,
-        peer=member.peer_endpoint,
-        client=member.client_endpoint,
-    )
+    reply = administer(cluster, leader, "member_change", add=[new_member(member)])
 
     assert reply["ok"], reply
     assert settle(cluster) == ["n1#1", "n2#1", "n3#1", "n4#2"]

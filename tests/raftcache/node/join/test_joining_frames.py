@@ -3,6 +3,8 @@
 import msgspec
 import pytest
 
+from orchestrator.verification.simulation.cluster import SimulatedCluster, let_join, wipe
+from orchestrator.verification.simulation.profile import Profile
 from raftcache.errors import MalformedFrames
 from raftcache.node.membership.peers import CALLERS_MAX
 from raftcache.protocol.join import (
@@ -76,15 +78,17 @@ def test_connections_to_joining_nodes_are_bounded() -> None:
 
 
 def test_permanent_learner_stays_a_learner_after_it_joins() -> None:
-    cluster, leader, _ = joinable()
-    first = add(cluster, leader, learner=True)
+    cluster = let_join(SimulatedCluster(1, Profile(learners=1)))
+    [first] = cluster.learners
+    wipe(cluster, first)
+    leader = cluster.up().elect()
     cluster.run_until(lambda: cluster.process(first).is_open)
     second = add(cluster, leader)
 
     assert len(settle(cluster)) == 4
     found = configuration(cluster, leader)
-    assert found.learners == (f"{first}#2",)
-    assert f"{second}#3" in found.voters
+    assert found.learners == (f"{first}#1",)
+    assert f"{second}#2" in found.voters
 
 
 def test_a_promoted_learner_votes_though_it_has_not_heard_of_its_promotion() -> None:

@@ -26,11 +26,10 @@ def administer(
     return cluster.ask(node, op, admin=True, within_ms=within_ms, **fields)
 
 
-def add(cluster: SimulatedCluster, asked: str, *, learner: bool = False) -> str:
+def add(cluster: SimulatedCluster, asked: str) -> str:
     """Add a new host's node and start it; return its name before it has caught up."""
     member = new_host(cluster)
-    fields = endpoints(member)
-    reply = administer(cluster, asked, "member_add", id=member.node_id, learner=learner, **fields)
+    reply = administer(cluster, asked, "member_change", add=[new_member(member)])
     assert reply["ok"], reply
     cluster.start(member.node_id)
     return member.node_id
@@ -39,6 +38,11 @@ def add(cluster: SimulatedCluster, asked: str, *, learner: bool = False) -> str:
 def endpoints(member: Member) -> dict[str, Any]:
     """Return where a member listens, as an operation names it."""
     return {"peer": member.peer_endpoint, "client": member.client_endpoint}
+
+
+def new_member(member: Member) -> dict[str, Any]:
+    """Return a member as an item of ``add``."""
+    return {"id": member.node_id, **endpoints(member)}
 
 
 def configuration(cluster: SimulatedCluster, node: str) -> Configuration:

@@ -78,7 +78,7 @@ def test_a_change_of_the_members_hides_no_known_cut():
     cluster.run_ms(SILENCE_MS + 500)
 
     newcomer = {"id": "n4", "client": "tcp://n4:1", "peer": "tcp://n4:2"}
-    assert cluster.ask(leader, "member_add", admin=True, learner=True, **newcomer)["ok"]
+    assert cluster.ask(leader, "member_change", admin=True, add=[newcomer])["ok"]
     cluster.run_ms(500)
 
     assert len(cluster.process(receiver).server.raft.state.peers()) == 3

@@ -20,7 +20,7 @@ from raftcache.protocol.join import (
 from raftcache.protocol.peer import PeerFrame, decode_peer_frame, encode_peer_frame
 from tests.support.simulated_nodes import isolate, keep_copies
 
-from .changes import administer, configuration, joinable, settle
+from .changes import administer, configuration, endpoints, joinable, settle
 
 PEER, CLIENT = "tcp://127.0.0.1:7777", "tcp://127.0.0.1:7778"
 SILENCE_MS = 900
@@ -201,7 +201,7 @@ def test_nodes_that_ask_are_limited_in_number_and_forgotten_after_a_while():
 def test_only_an_incarnation_that_was_assigned_is_reported_as_removed(incarnation, verdict):
     """A higher one may have been added in entries that this node does not have yet."""
     cluster, leader, (gone, _) = joinable()
-    assert administer(cluster, leader, "member_remove", id=gone)["ok"]
+    assert administer(cluster, leader, "member_change", remove=[gone])["ok"]
     settle(cluster)
 
     assert deliver(cluster, leader, request(gone, incarnation)).verdict == verdict
@@ -299,7 +299,8 @@ def test_a_change_without_a_majority_is_answered_once_with_an_unknown_outcome(ho
     cluster, leader, (follower, _) = joinable()
     isolate(cluster, leader)
     timeout_ms = 50 if how == "deadline" else 60_000
-    call = cluster.request(leader, "member_remove", admin=True, id=follower, timeout_ms=timeout_ms)
+    fields = {"admin": True, "remove": [follower], "timeout_ms": timeout_ms}
+    call = cluster.request(leader, "member_change", **fields)
     cluster.run_ms(20)
     membership = cluster.process(leader).server.membership
     assert not membership.is_idle
@@ -317,28 +318,31 @@ def test_the_number_of_waiting_changes_is_limited(monkeypatch):
     monkeypatch.setattr(changes, "PENDING_MAX", 2)
     cluster, leader, _ = joinable()
     isolate(cluster, leader)
-    fields = {"admin": True, "id": "n9", "peer": PEER, "client": CLIENT}
+    fields = {"admin": True, "add": [{"id": "n9", "peer": PEER, "client": CLIENT}]}
 
     calls = []
     for _ in range(3):
-        calls.append(cluster.request(leader, "member_add", **fields))
+        calls.append(cluster.request(leader, "member_change", **fields))
         cluster.run_ms(10)
     cluster.run_until(lambda: all(call.done for call in calls))
 
     assert [call.outcome for call in calls] == ["timeout/unknown", "timeout/no", "overloaded/no"]
 
 
-def test_a_removal_of_another_incarnation_changes_nothing():
+def test_a_replacement_of_another_incarnation_changes_nothing():
     cluster, leader, (follower, _) = joinable()
+    fields = {"id": follower, **endpoints(cluster.hosts[follower].member)}
 
-    other = administer(cluster, leader, "member_remove", id=follower, incarnation=11)
-    same = administer(cluster, leader, "member_remove", id=follower, incarnation=1)
+    other = administer(cluster, leader, "member_replace", incarnation=11, **fields)
+    same = administer(cluster, leader, "member_replace", incarnation=1, **fields)
 
-    assert (other["changed"], same["changed"], len(same["members"])) == (False, True, 2)
+    assert (other["changed"], same["changed"]) == (False, True)
 
 
 def test_members_shows_who_joins_and_who_leaves_during_a_replacement():
     cluster, leader, (old, other) = joinable()
+    raft = cluster.process(leader).server.raft
+    cluster.run_until(lambda: all(map(raft.is_caught_up, raft.state.progress)))
 
     reply = administer(cluster, leader, "member_replace", id=old, to="n9", peer=PEER, client=CLIENT)
 
@@ -381,7 +385,7 @@ def test_a_configuration_in_an_answer_counts_only_if_it_is_newer_and_has_voters(
 def test_a_member_that_was_added_after_this_node_started_is_known():
     cluster, leader, _ = joinable()
 
-    administer(cluster, leader, "member_add", id="n9", peer=PEER, client=CLIENT)
+    administer(cluster, leader, "member_change", add=[{"id": "n9", "peer": PEER, "client": CLIENT}])
 
     assert cluster.process(leader).server.peers.member("n9#2").peer_endpoint == PEER
 

@@ -12,7 +12,7 @@ from orchestrator.verification.simulation.profile import Profile
 from orchestrator.verification.simulation.workload.clients import Workload
 from tests.support.simulated_nodes import SNAPPY, elected, fill, isolate, keep_copies, lose
 
-from .changes import add, administer, configuration, endpoints, joinable, settle, voters
+from .changes import add, administer, configuration, endpoints, joinable, new_member, settle, voters
 
 
 def test_a_node_that_was_added_joins_catches_up_and_votes() -> None:
@@ -37,15 +37,13 @@ def test_follower_forwards_a_membership_change_to_the_leader() -> None:
 
 
 def test_permanent_learner_is_not_promoted() -> None:
-    cluster, leader, _ = joinable()
+    cluster, leader, _ = joinable(profile=Profile(learners=1))
 
-    name = add(cluster, leader, learner=True)
-    cluster.run_until(lambda: cluster.process(name).is_open)
     cluster.run_ms(3_000)
 
     assert settle(cluster) == ["n1#1", "n2#1", "n3#1"]
-    assert configuration(cluster, leader).learners == ("n4#2",)
-    assert cluster.ask(name, "status")["joins"] is False
+    assert configuration(cluster, leader).learners == ("n4#1",)
+    assert cluster.ask("n4", "status")["joins"] is False
 
 
 @pytest.mark.slow
@@ -69,7 +67,7 @@ def test_a_learner_that_has_caught_up_reports_that_it_joins_until_it_votes() -> 
 def test_a_follower_is_removed_and_keeps_quiet() -> None:
     cluster, leader, (gone, other) = joinable()
 
-    reply = administer(cluster, leader, "member_remove", id=gone)
+    reply = administer(cluster, leader, "member_change", remove=[gone])
 
     assert reply["ok"], reply
     assert reply["changed"] is True
@@ -86,7 +84,7 @@ def test_only_a_removed_node_is_not_expected_to_run() -> None:
     peers = cluster.process(leader).server.peers
     assert not peers.non_members
 
-    administer(cluster, leader, "member_remove", id=gone)
+    administer(cluster, leader, "member_change", remove=[gone])
 
     cluster.run_ms(1_000)
     assert {peer.partition("#")[0] for peer in peers.non_members} == {gone}
@@ -96,7 +94,7 @@ def test_a_leader_is_removed_and_another_takes_over() -> None:
     cluster, leader, others = joinable()
     fill(cluster, leader, 5)
 
-    reply = administer(cluster, leader, "member_remove", id=leader)
+    reply = administer(cluster, leader, "member_change", remove=[leader])
 
     assert reply["ok"], reply
     cluster.run_until(lambda: cluster.leader() in others)
@@ -108,7 +106,7 @@ def test_a_leader_is_removed_and_another_takes_over() -> None:
 def test_removing_a_non_member_changes_nothing() -> None:
     cluster, leader, others = elected()
     for node in (others[0], leader):
-        reply = cluster.ask(node, "member_remove", admin=True, id="n9")
+        reply = cluster.ask(node, "member_change", admin=True, remove=["n9"])
 
         assert (reply["ok"], reply["changed"], reply["configuration_index"]) == (True, False, 0)
 
@@ -161,7 +159,7 @@ def test_all_five_members_are_swapped_at_once() -> None:
         cluster,
         leader,
         "member_change",
-        add=[{"id": one.node_id, **endpoints(one)} for one in newcomers],
+        add=list(map(new_member, newcomers)),
         remove=former,
     )
     assert reply["ok"], reply
@@ -189,7 +187,7 @@ def test_members_come_and_go_under_load_without_a_failed_write() -> None:
     settle(cluster)
     cluster.run_ms(500)
     follower = next(one for one in cluster.names if one not in {leader, name})
-    assert administer(cluster, leader, "member_remove", id=follower)["ok"]
+    assert administer(cluster, leader, "member_change", remove=[follower])["ok"]
     cluster.run_ms(500)
 
     workload.stop()
@@ -208,9 +206,9 @@ def test_a_second_change_is_refused_while_one_is_under_way() -> None:
     cluster, leader, (first, second, _, _) = joinable(profile=Profile(nodes=5))
     lose(cluster, lambda _source, _target, frame: bool(frame.messages))
 
-    under_way = cluster.request(leader, "member_remove", admin=True, id=first)
+    under_way = cluster.request(leader, "member_change", admin=True, remove=[first])
     cluster.run_ms(20)
-    reply = administer(cluster, leader, "member_remove", id=second)
+    reply = administer(cluster, leader, "member_change", remove=[second])
     cluster.heal()
     cluster.run_until(lambda: under_way.done)
 
@@ -223,7 +221,7 @@ def test_a_change_that_is_lost_with_its_leader_is_answered_unknown() -> None:
     cluster, leader, (other, _) = joinable()
     isolate(cluster, leader)
 
-    call = cluster.request(leader, "member_remove", admin=True, id=other, timeout_ms=60_000)
+    call = cluster.request(leader, "member_change", admin=True, remove=[other], timeout_ms=60_000)
     cluster.run_until(lambda: call.done)
     cluster.heal()
 
@@ -237,11 +235,11 @@ def test_removal_is_refused_if_too_few_remaining_voters_answer() -> None:
     cluster.kill(dead)
     cluster.run_ms(1_000)
 
-    reply = administer(cluster, leader, "member_remove", id=alive)
+    reply = administer(cluster, leader, "member_change", remove=[alive])
 
     assert (reply["error"], reply["applied"]) == ("conflict", "no")
     assert f"there is no answer from {dead}#1" in reply["message"]
-    assert administer(cluster, leader, "member_remove", id=dead)["ok"]
+    assert administer(cluster, leader, "member_change", remove=[dead])["ok"]
 
 
 def test_a_new_leader_does_not_count_a_voter_that_has_not_answered_it() -> None:
@@ -252,7 +250,7 @@ def test_a_new_leader_does_not_count_a_voter_that_has_not_answered_it() -> None:
     leader = cluster.leader()
     [alive] = set(others) - {leader}
 
-    reply = administer(cluster, leader, "member_remove", id=alive)
+    reply = administer(cluster, leader, "member_change", remove=[alive])
 
     assert (reply["error"], reply["applied"]) == ("conflict", "no")
     assert reply["message"].endswith(f"there is no answer from {dead}#1")
@@ -261,7 +259,7 @@ def test_a_new_leader_does_not_count_a_voter_that_has_not_answered_it() -> None:
 def test_last_voter_cannot_be_removed() -> None:
     cluster, leader, _ = joinable(profile=Profile(nodes=1))
 
-    reply = administer(cluster, leader, "member_remove", id=leader)
+    reply = administer(cluster, leader, "member_change", remove=[leader])
 
     assert (reply["error"], reply["applied"]) == ("bad_request", "no")
 
@@ -299,7 +297,7 @@ def test_node_removed_while_down_learns_of_it_and_disrupts_no_term() -> None:
     cluster, leader, (gone, _) = joinable()
     cluster.kill(gone)
     cluster.run_ms(500)
-    assert administer(cluster, leader, "member_remove", id=gone)["ok"]
+    assert administer(cluster, leader, "member_change", remove=[gone])["ok"]
     term = cluster.process(leader).server.raft.current_term
 
     cluster.start(gone)
@@ -316,30 +314,28 @@ def test_node_removed_while_down_learns_of_it_and_disrupts_no_term() -> None:
 def test_a_removed_name_may_return_with_a_new_incarnation() -> None:
     cluster, leader, (gone, _) = joinable()
     member = cluster.hosts[gone].member
-    assert administer(cluster, leader, "member_remove", id=gone)["ok"]
+    assert administer(cluster, leader, "member_change", remove=[gone])["ok"]
     cluster.kill(gone)
     wipe(cluster, gone)
 
-    assert administer(cluster, leader, "member_add", id=gone, **endpoints(member))["ok"]
+    assert administer(cluster, leader, "member_change", add=[new_member(member)])["ok"]
     cluster.start(gone)
 
     assert f"{gone}#2" in settle(cluster)
 
 
-@pytest.mark.parametrize("op", ["member_add", "member_replace", "member_remove", "member_change"])
+@pytest.mark.parametrize("change", ["add", "replace", "remove", "add and remove"])
 @pytest.mark.parametrize("same_name", [False, True])
-def test_a_change_that_is_asked_for_again_changes_nothing_more(op: str, same_name: bool) -> None:  # noqa: FBT001 - a parameter
+def test_a_change_that_is_asked_for_again_changes_nothing_more(change, same_name) -> None:
     cluster, leader, (former, _) = joinable()
     newcomer = cluster.hosts[former].member if same_name else new_host(cluster)
+    op = "member_replace" if change == "replace" else "member_change"
     fields: dict[str, Any] = {
-        "member_add": {"id": newcomer.node_id, **endpoints(newcomer)},
-        "member_replace": {"id": former, "to": newcomer.node_id, **endpoints(newcomer)},
-        "member_remove": {"id": former},
-        "member_change": {
-            "add": [{"id": newcomer.node_id, **endpoints(newcomer)}],
-            "remove": [] if same_name else [former],
-        },
-    }[op]
+        "add": {"add": [new_member(newcomer)]},
+        "replace": {"id": former, "to": newcomer.node_id, **endpoints(newcomer)},
+        "remove": {"remove": [former]},
+        "add and remove": {"add": [new_member(newcomer)], "remove": [] if same_name else [former]},
+    }[change]
     if op == "member_replace" and same_name:
         cluster.kill(former)
         wipe(cluster, former)
@@ -359,7 +355,7 @@ def test_removing_the_new_node_cancels_a_planned_replacement() -> None:
     fields = {"to": successor.node_id, **endpoints(successor)}
     assert administer(cluster, leader, "member_replace", id=former, **fields)["ok"]
 
-    assert administer(cluster, leader, "member_remove", id=successor.node_id)["ok"]
+    assert administer(cluster, leader, "member_change", remove=[successor.node_id])["ok"]
 
     assert settle(cluster) == ["n1#1", "n2#1", "n3#1"]
 
@@ -410,7 +406,7 @@ def test_request_forwarded_by_a_removed_node_is_still_answered() -> None:
     )
     call = cluster.request(gone, "set", key=b"k", value=b"v")
     cluster.run_until(lambda: bool(late))
-    assert administer(cluster, leader, "member_remove", id=gone)["ok"]
+    assert administer(cluster, leader, "member_change", remove=[gone])["ok"]
 
     cluster.network.blocks = lambda _source, _target, _data: False
     for source, target, data in late:

@@ -1,6 +1,7 @@
 """Planning of membership changes. Repeating a change has no further effect."""
 
 import pytest
+from msgspec.structs import replace
 
 from raftcache.node.membership import plans
 from raftcache.node.membership.plans import NewNode, PlanRefused
@@ -24,16 +25,16 @@ def request(number: int, claim: str) -> JoinRequest:
 
 
 THREE = bootstrap_configuration((member(1), member(2), member(3)))
+WITH_LEARNER = replace(THREE, members=(*THREE.members, member(4)), learners=("n4#1",))
+"""A permanent learner, as an initial configuration may have it."""
 
 
-def changed(
-    present: Configuration, *add: NewNode, remove: tuple[str, ...] = (), promote: bool = True
-) -> Configuration:
+def changed(present: Configuration, *add: NewNode, remove: tuple[str, ...] = ()) -> Configuration:
     """Return the result of a change, and check that repeating it does nothing."""
-    target = plans.change(present, add, remove, promote=promote)
+    target = plans.change(present, add, remove)
     assert target is not None
     gone = [one for one in remove if target.member(one) is not None]
-    assert plans.change(target, add, gone, promote=promote) is None
+    assert plans.change(target, add, gone) is None
     return target
 
 
@@ -47,10 +48,8 @@ def test_new_node_is_a_learner_with_the_next_incarnation() -> None:
 
 
 def test_permanent_learner_has_no_promotion_plan() -> None:
-    target = changed(THREE, newcomer(4), promote=False)
-
-    assert plans.next_promotion(target) == 0
-    later = changed(target, newcomer(4))
+    assert plans.next_promotion(WITH_LEARNER) == 0
+    later = changed(WITH_LEARNER, newcomer(4))
     assert plans.promotion(later, plans.next_promotion(later)).learners == ()
 
 
@@ -173,12 +172,12 @@ def test_a_new_node_may_have_an_endpoint_of_a_member_only_if_that_leaves(
 
 
 def test_a_learner_that_is_added_again_as_a_voter_gets_a_plan_of_its_own() -> None:
-    learning = changed(changed(THREE, newcomer(4), promote=False), newcomer(5))
+    learning = changed(WITH_LEARNER, newcomer(5))
 
     planned = changed(learning, newcomer(4))
 
     first = plans.promotion(planned, plans.next_promotion(planned))
-    assert first.learners == ("n4#2",)
+    assert first.learners == ("n4#1",)
     assert plans.promotion(first, plans.next_promotion(first)).learners == ()
 
 

@@ -17,7 +17,7 @@ from orchestrator.verification.simulation.workload.clients import Workload
 from tests.support.effort import scaled
 from tests.support.simulated_nodes import isolate
 
-from .changes import endpoints, settle
+from .changes import endpoints, new_member, settle
 
 pytestmark = pytest.mark.slow
 
@@ -113,17 +113,20 @@ def change(cluster: SimulatedCluster, random: Random, name: str) -> None:
     """Request a membership change without waiting for the reply."""
     names = cluster.names
     asked = random.choice([process.name for process in cluster.running])
-    fields: dict[str, Any] = {"id": name}
-    op = random.choice(("member_add", "member_remove", "member_replace"))
-    if op == "member_remove":
+    kind = random.choice(("add", "remove", "replace"))
+    op = "member_replace" if kind == "replace" else "member_change"
+    fields: dict[str, Any]
+    if kind == "remove":
         if len(names) <= 3:
             return
+        fields = {"remove": [name]}
     elif len(names) >= MEMBERS_MAX:
         return
+    elif kind == "add":
+        fields = {"add": [new_member(new_host(cluster))]}
     else:
         member = new_host(cluster)
-        fields |= endpoints(member)
-        fields |= {"id": member.node_id} if op == "member_add" else {"to": member.node_id}
+        fields = {"id": name, "to": member.node_id, **endpoints(member)}
     cluster.request(asked, op, admin=True, timeout_ms=1_000, **fields)
 
 

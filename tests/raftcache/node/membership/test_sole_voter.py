@@ -6,7 +6,7 @@ from orchestrator.verification.simulation.cluster import new_host
 from orchestrator.verification.simulation.profile import CALM
 from tests.support.simulated_nodes import elected
 
-from .changes import administer, endpoints, voters
+from .changes import administer, new_member, voters
 
 
 def restored():
@@ -18,7 +18,7 @@ def restored():
 
 def add_learner(cluster, leader):
     new = new_host(cluster)
-    assert administer(cluster, leader, "member_add", id=new.node_id, **endpoints(new))["ok"]
+    assert administer(cluster, leader, "member_change", add=[new_member(new)])["ok"]
     return new.node_id
 
 
@@ -50,6 +50,6 @@ def test_a_node_whose_peers_were_removed_serves_alone():
     cluster, leader = restored()
     name = add_learner(cluster, leader)
 
-    assert administer(cluster, leader, "member_remove", id=name)["ok"]
+    assert administer(cluster, leader, "member_change", remove=[name])["ok"]
 
     assert cluster.ask(leader, "incr", key=b"n")["ok"]

@@ -71,7 +71,7 @@ class Cache:
 def test_each_kind_of_write_may_use_its_part_of_the_reserve(percent, limit):
     reserve = limit // 4
     cache = Cache(percent)
-    parts = {None: 0, "merged": 0, "new_job": 0, "delayed_job": 1, "follow_up": 2, "other": 3}
+    parts = {None: 0, "merged": 0, "new_job": 0, "delayed_job": 1, "other": 3}
     for kind, quarters in parts.items():
         end = limit + reserve * quarters // 4
         assert not cache.fill_to(end + 1, kind)
@@ -119,8 +119,8 @@ def test_the_reserve_follows_the_data_down_to_a_lowered_limit(percent, limit):
     for size in (limit, limit * 3 // 4):
         assert cache.fill_to(size)
         assert not cache.fill_to(size + 1, "delayed_job")
-        assert cache.fill_to(size + reserve // 4, "follow_up")
-        assert not cache.fill_to(size + reserve // 4 + 1, "follow_up")
+        assert cache.fill_to(size + reserve * 3 // 8, "other")
+        assert not cache.fill_to(size + reserve * 3 // 8 + 1, "other")
 
 
 @AT_BOTH_LIMITS

@@ -55,7 +55,6 @@ def test_the_sizes_of_the_reserves(cache_bytes, value_bytes, for_locks, for_work
         (None, 0, -100),
         ("merged", 0, -100),
         ("delayed_job", 250, 150),
-        ("follow_up", 500, 500),
         ("other", 750, 750),
         ("worker", 1_000, 1_000),
     ],

@@ -127,7 +127,6 @@ def test_nothing_is_reserved():
     ("kind", "outcome", "evicts"),
     [
         ("worker", "admitted", True),
-        ("follow_up", "admitted", True),
         ("other", "admitted", False),
         ("delayed_job", "admitted", False),
         ("new_job", "refused", False),

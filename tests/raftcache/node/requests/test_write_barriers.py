@@ -117,24 +117,16 @@ def test_a_group_compares_the_keys_of_a_range(sign, count, revision, holds):
     assert not cluster.ask(leader, "txn", compare=[compare])["ok"]
 
 
-@pytest.mark.parametrize("prefix", [b"redis/0/", b"redis/1/"])
-@pytest.mark.parametrize("meanwhile", ["nothing", "no index", "end", "end and repetition"])
-def test_only_an_unbroken_barrier_allows_keys_to_expire(prefix, meanwhile):
-    cluster, leader, followers = ready()
-    session = open_session(cluster, leader)
-    cluster.ask(leader, "set", key=prefix + b"b", value=b"", ttl_ms=300)
-    index = answered(cluster, hold(cluster, leader, 1))["hold_index"]
-    cluster.run_until(lambda: not cluster.ask(leader, "get", key=prefix + b"b")["found"])
-    if meanwhile.startswith("end"):
-        answered(cluster, hold(cluster, leader, 1, 0))
-    if meanwhile.endswith("repetition"):
-        answered(cluster, hold(cluster, leader, 1))
-    compare = {"key": prefix, "end": prefix + b"z", "field": "count", "cmp": "=", "to": 1}
-    fields = {"hold": 1} if meanwhile == "no index" else {"hold": 1, "hold_index": index}
-    fields |= {"compare": [compare], "do": [{"op": "incr", "key": KEY}]}
+def test_a_key_that_expires_under_a_barrier_fails_the_conditions_of_its_commit():
+    cluster, leader, (follower, _) = ready()
+    cluster.ask(leader, "set", key=b"redis/0/b", value=b"", ttl_ms=300)
+    assert answered(cluster, hold(cluster, leader, 1))["ok"]
+    cluster.run_until(lambda: not cluster.ask(leader, "get", key=b"redis/0/b")["found"])
+    compare = {"key": b"redis/0/", "end": b"redis/0/z", "field": "count", "cmp": "=", "to": 1}
 
-    replies = [cluster.ask(node, "group", session=session, seq=1, **fields) for node in followers]
+    reply = cluster.ask(
+        follower, "group", hold=1, compare=[compare], do=[{"op": "incr", "key": KEY}]
+    )
 
-    is_excused = meanwhile == "nothing" and KEY.startswith(prefix)
-    assert [reply["succeeded"] for reply in replies] == [is_excused] * 2
-    assert cluster.ask(leader, "get", key=KEY)["value"] == (b"1" if is_excused else None)
+    assert reply["succeeded"] is False
+    assert not cluster.ask(leader, "get", key=KEY)["found"]

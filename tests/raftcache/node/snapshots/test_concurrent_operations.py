@@ -11,7 +11,7 @@ import pytest
 from orchestrator.verification.simulation.cluster import let_join, new_host
 from raftcache.node.snapshots import download
 from raftcache.storage.snapshot_export import read_export
-from tests.raftcache.node.membership.changes import endpoints, settle
+from tests.raftcache.node.membership.changes import new_member, settle
 from tests.support.effort import scaled
 from tests.support.simulated_nodes import SNAPPY, caught_up, commit_index, left_behind
 
@@ -85,7 +85,7 @@ class Operations:
 
     def add(self):
         member = new_host(self.cluster)
-        yield from self.ask_leader("member_add", id=member.node_id, **endpoints(member))
+        yield from self.ask_leader("member_change", add=[new_member(member)])
         yield from self.start(member.node_id)
 
 
