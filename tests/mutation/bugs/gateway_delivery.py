@@ -94,8 +94,6 @@ GATEWAY_DELIVERY_BUGS = (
     bug(
         "confirms a subscription that a new leader has not relayed",
         "every gateway counts a confirmed subscriber",
-        in_gateway(
-            "pubsub.exchange:SubscriberExchange._relay", 'reply.get("epoch", epoch)', "epoch"
-        ),
+        in_gateway("pubsub.exchange:SubscriberExchange._relay", 'reply["epoch"]', "epoch"),
     ),
 )

@@ -10,8 +10,8 @@ GATEWAY_JOB_BUGS = (
         "a full disk only delays jobs",
         in_gateway(
             "backend.backend:Backend.note_lack_of_space",
-            "if not (has_reserve or isinstance(error, NoSpace)):",
-            "if isinstance(error, NoSpace) or not has_reserve:",
+            'if not (isinstance(error, NoSpace) or error.extra.get("has_job_reserve")):',
+            'if isinstance(error, NoSpace) or not error.extra.get("has_job_reserve"):',
         ),
     ),
     bug(
