@@ -108,7 +108,7 @@ class PeerFrame(msgspec.Struct, frozen=True, array_like=True, gc=False):
     by a leader (others: 0). ``reply_to`` is the sender's peer endpoint, which a lagging receiver
     may not have in its log yet. ``clock_id`` identifies the clock by which the sender honours read
     leases (0: none). ``refusals`` count only if the sender is the leader. So does ``stopped_ms``,
-    the total time for which the cluster time has stood still (before command version 11: None).
+    the total time for which the cluster time has stood still (None: not known yet).
     ``padding`` only makes the frame larger.
     """
 

@@ -71,13 +71,11 @@ class LeasePolicy:
     def _objection(self, server: ServerId) -> str:
         """Return why the promises of a server are not relied on; empty if they are."""
         mode = self._setup.mode
-        clock_id = self._clocks.get(server)
+        clock_id = self._clocks.get(server, NO_CLOCK)
         if mode == "never":
             return "raft.read_lease is `never`"
-        if clock_id is None:
-            return f"{name_of(server)} has not been heard yet"
         if clock_id == NO_CLOCK:
-            return f"{name_of(server)} runs a release without read leases"
+            return f"{name_of(server)} has not been heard yet"
         if mode == "same-host" and clock_id != self._setup.clock_id:
             return f"{name_of(server)} is not known to be on the same host"
         return ""

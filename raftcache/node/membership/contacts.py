@@ -2,7 +2,7 @@
 
 Raft gives no such evidence: followers send nothing to each other, and a node without a leader can't
 tell lost votes from slow votes. So each node regularly sends an empty frame to every other member.
-Nodes of all releases accept such a frame, and no decision of Raft depends on it.
+No decision of Raft depends on such a frame.
 
 Silence is a fault of the network only if the other node has been sending. Therefore a node reports
 nothing until it has been sending for as long as the silence must last, and observers count a silent

@@ -35,7 +35,7 @@ LEASE_BUGS = (
         Edit(f"{_LEASE}:on_round_confirmed", "USABLE_US", "LEASE_US"),
     ),
     bug(
-        "relies on a release without read leases",
+        "relies on a node that has named no clock",
         "step 2: all voters are known to make promises",
         Edit(
             "raftcache.node.leadership.read_lease:LeasePolicy._objection",

@@ -47,9 +47,9 @@ def replace_leader(cluster: SimulatedCluster, former: str) -> None:
     [
         ("same-host", (1, 1, 1), ""),
         ("same-host", (1, 1, 2), "n3 is not known to be on the same host"),
-        ("same-host", (1, NO_CLOCK, 1), "n2 runs a release without read leases"),
+        ("same-host", (1, NO_CLOCK, 1), "n2 has not been heard yet"),
         ("always", (1, 2, 3), ""),
-        ("always", (1, 2, NO_CLOCK), "n3 runs a release without read leases"),
+        ("always", (1, 2, NO_CLOCK), "n3 has not been heard yet"),
         ("never", (1, 1, 1), "raft.read_lease is `never`"),
     ],
 )
@@ -62,7 +62,7 @@ def test_setting_and_voters_decide_whether_leases_are_used(mode, clock_ids, reas
 
 
 @pytest.mark.parametrize("clock_id", [2, NO_CLOCK])
-def test_leases_end_while_a_voter_is_on_another_host_or_has_an_older_release(clock_id) -> None:
+def test_leases_end_while_a_voter_is_on_another_host_or_names_no_clock(clock_id) -> None:
     cluster, leader = started("same-host", (1, 1, 1))
 
     for present, is_used in ((clock_id, False), (1, True)):
