@@ -1,5 +1,6 @@
-"""Progress messages of long commands, a time limit that progress extends, and polling."""
+"""Progress messages of long commands, their time limits, and polling."""
 
+import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,6 +15,36 @@ IS_LOCK_WANTED: Final = ContextVar[Callable[[], bool]]("is_lock_wanted", default
 
 REPORT_WAIT: Final = ContextVar[Callable[[str], None]]("report_wait", default=lambda _: None)
 """Tells the user about an unusually long wait, which can occur in any step of a command."""
+
+LAST_REQUEST_SECONDS: Final = 0.25
+"""What a request gets even at the end of a :func:`time_limit`, so that a healthy node is heard."""
+
+_END: Final = ContextVar[float]("end", default=math.inf)
+
+
+@contextmanager
+def time_limit(seconds: float | None) -> Iterator[None]:
+    """Let all waits for nodes in the block share this time; None: there is no such limit.
+
+    It ends each :class:`Deadline`, and each request of a prober. The clock of an outer limit stands
+    still meanwhile.
+    """
+    outer_left = time_left()
+    _END.set(time.monotonic() + (seconds or math.inf))
+    try:
+        yield
+    finally:
+        _END.set(time.monotonic() + outer_left)
+
+
+def time_left() -> float:
+    """Return the seconds until the end of the :func:`time_limit`; negative after it."""
+    return _END.get() - time.monotonic()
+
+
+def within_limit(seconds: float, share: float = 1) -> float:
+    """Shorten the time for a request to this share of what is left of the :func:`time_limit`."""
+    return min(seconds, max(share * time_left(), LAST_REQUEST_SECONDS))
 
 
 @contextmanager
@@ -51,12 +82,13 @@ class Deadline:
     Args:
         seconds: the time limit that the user has set; None: there is none.
         idle_seconds: without such a limit, how long the command waits without progress.
+        waited: how much of that time has already passed.
     """
 
-    def __init__(self, seconds: float | None, idle_seconds: float) -> None:
+    def __init__(self, seconds: float | None, idle_seconds: float, waited: float = 0) -> None:
         self._is_fixed = seconds is not None
         self.seconds = idle_seconds if seconds is None else seconds
-        self._began = time.monotonic()
+        self._began = time.monotonic() - waited
         self._limit = self.seconds
 
     def __str__(self) -> str:
@@ -66,7 +98,7 @@ class Deadline:
     @property
     def left(self) -> float:
         """The seconds until the deadline; negative after it."""
-        return self._began + self._limit - time.monotonic()
+        return min(self._began + self._limit - time.monotonic(), time_left())
 
     @property
     def has_passed(self) -> bool:

@@ -4,7 +4,7 @@ import time
 from collections.abc import Sequence
 from contextlib import closing
 
-from ..admin.observe.election_wait import polling_views
+from ..admin.observe.election_wait import LeaderWait
 from ..admin.observe.view import ANSWER_SECONDS, ASK_SECONDS, ClusterView
 from ..admin.selectors import lacks_leader
 from .access import observe, prober_of
@@ -39,7 +39,7 @@ def observe_for_selectors(
         return observe(paths, state, prober, min(ask_seconds + waited, ANSWER_SECONDS))
 
     with closing(prober_of(paths, state)) as prober:
-        for view in polling_views(look, LEADER_SECONDS_MAX * state.slowness):
+        for view in LeaderWait(LEADER_SECONDS_MAX * state.slowness).views(look):
             state.saw_leader(view.leader, view.term)
             if not view.supervisor_running or not lacks_leader(texts, view.candidates(state)):
                 break

@@ -17,7 +17,7 @@ from raftcache.common.text.program import PROGRAM
 from raftcache.errors import RequestError
 
 from ...errors import NoQuorum, Unfinished, UsageError
-from ...progress import Deadline
+from ...progress import LAST_REQUEST_SECONDS
 from ..access import ClusterAccess, current_view
 from ..cluster import ClusterInfo, Members
 from ..observe.election_wait import LeaderWait
@@ -36,7 +36,8 @@ class MembershipRequests:
         self._cluster = cluster
         self._state = state
         self.timeout = timeout
-        """The time limit that the user has set. A leader gets at least the usual time to answer."""
+        """The time limit that the user has set. A leader gets at least the usual time to answer,
+        unless a ``time_limit`` ends earlier."""
 
     def members(self) -> Members:
         """Return the members from the leader.
@@ -94,19 +95,14 @@ class MembershipRequests:
         The command has seen a leader, but may lose it: a removed leader causes an election.
         """
         usual = ASK_SECONDS + self._state.extra_seconds + link_seconds
-        answer = Deadline(None, max(usual, (self.timeout or 0) + link_seconds))
-        election = LeaderWait(usual, self.timeout)
-        left = election.deadline.left
-        quiet = Deadline(None, left / 2)  # No view before this, because silent nodes delay it.
-        has_leader = True
-        while left > 0:
-            yield min(left, usual)
+        wait = LeaderWait(usual, self.timeout)
+        while True:
+            # Half of the time, so that an election is seen early, and its winner can answer.
+            yield max(min(wait.deadline.left, usual / 2), LAST_REQUEST_SECONDS)
             time.sleep(RETRY_SECONDS)
-            if quiet.has_passed:
-                view = current_view(self._cluster, self._state)
-                if not has_leader:
-                    answer.on_progress()  # A new leader gets the whole time.
-                has_leader = view.assess().leader is not None
-                if not has_leader and not election.continues(view):
-                    return
-            left = (answer if has_leader and quiet.has_passed else election.deadline).left
+            view = current_view(self._cluster, self._state)
+            if view.assess().leader:
+                wait.deadline.extend(max(usual, (self.timeout or 0) + link_seconds))
+            if not wait.continues(view):
+                return
+            wait.report(view)

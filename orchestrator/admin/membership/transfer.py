@@ -12,9 +12,11 @@ from raftcache.common.text.program import PROGRAM
 from raftcache.limits import TIMEOUT_MS_MAX
 
 from ...errors import NoQuorum, OrchestratorError, TryAgain, UsageError
+from ...progress import within_limit
 from ..access import ClusterAccess
 from ..cluster import ClusterInfo
-from ..observe.failover import await_leader, await_slow_election, elected_after_ms
+from ..observe.election_wait import LeaderWait
+from ..observe.failover import WAIT_SECONDS, await_leader, elected_after_ms, first_leader_after
 from ..observe.probe import Prober, Reply
 from ..observe.view import ANSWER_SECONDS, ClusterView
 
@@ -93,7 +95,7 @@ def transfer_leadership(
     """Transfer the leadership to ``target``, or to a node that the leader chooses.
 
     On slow disks or links, the target's election times out, and any node may win a later election.
-    ``notify`` is told about that wait, and about an unintended winner.
+    ``notify`` is told about an unintended winner.
 
     Raises:
         NoQuorum: there is no leader.
@@ -104,7 +106,7 @@ def transfer_leadership(
     if target == leader:
         return Transfer(old_leader=leader, old_term=term, leader=leader, term=term, after_ms=0.0)
     began_ms = time.monotonic() * 1000
-    seconds += state.extra_seconds
+    seconds = within_limit(seconds + state.extra_seconds)
     timeout_ms = min(int(seconds * 1000), TIMEOUT_MS_MAX)
     # Without `forward`, the request does not reach a newer leader, which may stay.
     fields: dict[str, Any] = {"op": "leader_transfer", "timeout_ms": timeout_ms, "forward": False}
@@ -123,7 +125,8 @@ def transfer_leadership(
     ask_seconds = ANSWER_SECONDS if cluster.is_remote else _LOCAL_ANSWER_SECONDS
     found = await_leader(prober, view.running, term, wait_seconds, ask_seconds)
     observe = partial(cluster.observe, state, prober)
-    found = found or await_slow_election(observe, term, notify)
+    views = LeaderWait(WAIT_SECONDS, waited=WAIT_SECONDS).views(observe)
+    found = found or first_leader_after(term, views)
     if found is None:
         outcome = f"{leader} still leads term {term}: {_reason(reply)}"
         if observe().leader != leader:

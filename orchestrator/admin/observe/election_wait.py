@@ -58,58 +58,67 @@ def _links_without_votes(view: ClusterView) -> set[tuple[str, str]]:
     }
 
 
-def allow_for_election(deadline: Deadline, view: ClusterView) -> None:
-    """Extend a deadline if the view shows an election, unless the user has set the limit."""
-    if is_electing(view):
-        deadline.extend(ELECTION_SECONDS_MAX)
-
-
 class LeaderWait:
-    """How long a command waits for a leader that it needs, with messages about the progress.
+    """A wait for a leader, or for anything that needs one.
 
     Args:
         seconds: how long it waits without seeing an election that can succeed.
         timeout: the time limit that the user has set, which no election extends.
+        is_fixed: whether it uses the whole ``timeout`` even without an election.
+        waited: how much of its time has already passed.
     """
 
-    def __init__(self, seconds: float, timeout: float | None) -> None:
+    def __init__(
+        self,
+        seconds: float,
+        timeout: float | None = None,
+        *,
+        is_fixed: bool = False,
+        waited: float = 0,
+    ) -> None:
         self._seconds_max = timeout or max(seconds, ELECTION_SECONDS_MAX)
-        self.deadline = Deadline(None, min(seconds, self._seconds_max))
-        self._began = time.monotonic()
+        usual = min(seconds, self._seconds_max)
+        self.deadline = Deadline(timeout if is_fixed else None, usual, waited)
+        self._began = time.monotonic() - waited
         self._notes = ProgressNotes(REPORT_WAIT.get())
 
     def continues(self, view: ClusterView) -> bool:
-        """Return whether a leader may still be elected in time, given a view without one."""
+        """Return whether there is time left, after adding time if the view shows an election."""
         if is_electing(view):
             self.deadline.extend(self._seconds_max)
-        if self.deadline.left <= 0 or view.diagnose().missing_majority():
-            return False
-        summary = view.assess().summary
-        waited = f"{time.monotonic() - self._began:.0f} s of at most {self._seconds_max:g} s"
-        self._notes.say(f"waiting for a leader ({waited}): {summary}")
-        return True
+        return self.deadline.left > 0
+
+    def views(
+        self, observe: Callable[[], ClusterView], *, is_reported: bool = False
+    ) -> Iterator[ClusterView]:
+        """Yield a view at once, and further views while the wait continues.
+
+        An election that outlasts the usual time is reported once, unless the caller reports it.
+        """
+        while True:
+            yield (view := observe())
+            if not self.continues(view):
+                return
+            if not is_reported and self._waited >= self.deadline.seconds and is_electing(view):
+                REPORT_WAIT.get()(SLOW_ELECTION)
+                is_reported = True
+            time.sleep(_POLL_SECONDS)
 
     def last_view(self, observe: Callable[[], ClusterView]) -> ClusterView:
-        """Return the first view that has a leader, or the view that ends the wait."""
-        while not (view := observe()).assess().leader and self.continues(view):
-            time.sleep(_POLL_SECONDS)
+        """Return the first view with a leader or without a majority, or the view at the end."""
+        for view in self.views(observe, is_reported=True):
+            if view.assess().leader or view.diagnose().missing_majority():
+                break
+            self.report(view)
         return view
 
-
-def polling_views(
-    observe: Callable[[], ClusterView], seconds: float, *, is_reported: bool = False
-) -> Iterator[ClusterView]:
-    """Yield a view at once, and further views for ``seconds``, or longer during an election.
-
-    A longer wait is reported once, unless the caller has reported the election already.
-    """
-    deadline, usual = Deadline(None, seconds), Deadline(seconds, seconds)
-    while True:
-        yield (view := observe())
-        allow_for_election(deadline, view)
-        if deadline.left <= 0:
+    def report(self, view: ClusterView) -> None:
+        """If the view has no leader and the wait continues, say now and then why."""
+        if view.assess().leader or not self.continues(view):
             return
-        if usual.left <= 0 and not is_reported and is_electing(view):
-            REPORT_WAIT.get()(SLOW_ELECTION)
-            is_reported = True
-        time.sleep(_POLL_SECONDS)
+        waited = f"{self._waited:.0f} s of at most {self._seconds_max:g} s"
+        self._notes.say(f"waiting for a leader ({waited}): {view.assess().summary}")
+
+    @property
+    def _waited(self) -> float:
+        return time.monotonic() - self._began

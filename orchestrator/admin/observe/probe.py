@@ -20,6 +20,8 @@ from raftcache.common.formats.key_files import ClientKeys, encrypt
 from raftcache.common.system.tcp_keepalive import SILENCE_SECONDS, limit_silence
 from raftcache.protocol.fault_rules import PROBE
 
+from ...progress import within_limit
+
 Reply = dict[str, Any]
 
 NEAR_SECONDS = 0.2
@@ -88,7 +90,7 @@ class Prober:
         by_socket = {made: name for name in replies for made in self._sockets_of(name)}
         for made in by_socket:
             poller.register(made, zmq.POLLOUT | zmq.POLLIN)
-        deadline = time.monotonic() + seconds + self._link_seconds
+        deadline = time.monotonic() + within_limit(seconds + self._link_seconds)
         while None in replies.values():
             left_ms = int((deadline - time.monotonic()) * 1000)
             if left_ms <= 0:
@@ -113,7 +115,7 @@ class Prober:
         for name in names:
             for made in self._sockets_of(name):
                 poller.register(made, zmq.POLLOUT)
-        deadline = time.monotonic() + seconds
+        deadline = time.monotonic() + within_limit(seconds)
         while (left_ms := int((deadline - time.monotonic()) * 1000)) > 0:
             if self._poll(poller, left_ms):
                 return True

@@ -12,6 +12,7 @@ from raftcache.monitoring.narration.event_times import EventTimes
 from raftcache.status import statuses_of
 
 from ...errors import BadConfiguration, NoQuorum
+from ...progress import within_limit
 from ..addresses import shown
 from ..cluster import ClusterInfo, endpoints
 from ..data.client import OneShotClient
@@ -26,6 +27,9 @@ from ..observe.view import (
 )
 from ..sender import Sender
 from .discovery import Found, discover, reasons, unreachable
+
+VIEW_SHARE = 1 / 4
+"""The share of the remaining time limit for which one view waits for a silent node."""
 
 
 class RemoteAccess:
@@ -95,8 +99,8 @@ class RemoteAccess:
             return
         with closing(self.prober(state)) as prober:
             view = self.observe(state, prober, ANSWER_SECONDS)
-            if self.timeout > ANSWER_SECONDS and _needs_slow_nodes(view):
-                view = self.observe(state, prober, self.timeout)
+            if self.timeout > within_limit(ANSWER_SECONDS, VIEW_SHARE) and _needs_slow_nodes(view):
+                view = self._view(state, prober, self.timeout)
         state.saw_leader(view.leader, view.term)  # The nodes that were named may be cut off.
         if view.leader is None and view.answering < view.quorum:
             raise NoQuorum(
@@ -126,10 +130,13 @@ class RemoteAccess:
         """Return the state of the nodes that answer; the others are unreachable.
 
         Between hosts, they get more time than ``seconds``: an encrypted connection takes several
-        round trips.
+        round trips. But a silent node must not use up the time limit of the command.
         """
+        return self._view(state, prober, within_limit(max(seconds, ANSWER_SECONDS), VIEW_SHARE))
+
+    def _view(self, state: ClusterInfo, prober: Prober, seconds: float) -> ClusterView:
         names = [node.name for node in state.nodes]
-        replies = prober.statuses(names, max(seconds, ANSWER_SECONDS))
+        replies = prober.statuses(names, seconds)
         own = {
             name: replies[name]
             for name, status in statuses_of(replies).items()
@@ -162,6 +169,10 @@ class RemoteAccess:
     def explain_silence(self) -> str:
         """Return the reason for each node, after another attempt to connect."""
         return unreachable(self.seeds, self.source, self.key).message
+
+    def builds(self) -> Mapping[str, str]:
+        """Return the builds of the nodes that answer first, without waiting for silent nodes."""
+        return self.look_up().builds
 
     def full_restart(self) -> str:
         """Return nothing: the nodes are started by other means."""

@@ -5,6 +5,9 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
+from contextvars import copy_context
+from queue import Empty, SimpleQueue
+from threading import TIMEOUT_MAX, Thread
 from typing import Any, NamedTuple
 
 import msgspec
@@ -19,6 +22,7 @@ from raftcache.protocol.replies import WRONG_PORT
 from raftcache.status import Status, statuses_of
 
 from ...errors import NoCluster, UsageError
+from ...progress import within_limit
 from ..addresses import parse_address, shown
 from ..cluster import ClusterInfo, Members, NodeRecord
 from ..observe.probe import NEAR_SECONDS, Prober, Reply, are_near, is_listening
@@ -39,6 +43,8 @@ class Found(NamedTuple):
     """The newest configuration that a node knows; empty if no node has joined yet."""
     link_seconds: float
     """The time that the link may need to connect, and to carry a request and its reply."""
+    builds: dict[str, str]
+    """The build of each node that has answered."""
 
 
 def discover(endpoints: Sequence[str], prober: Prober, seconds: float = 0) -> Found | None:
@@ -80,7 +86,8 @@ def discover(endpoints: Sequence[str], prober: Prober, seconds: float = 0) -> Fo
     for status in (*statuses.values(), *statuses_of(members).values()):
         if status.leader is not None:
             state.saw_leader(status.leader.id, status.term or 0)
-    return Found(state, msgspec.convert(newest, Members), link_seconds)
+    builds = {status.node: status.build for status in statuses.values()}
+    return Found(state, msgspec.convert(newest, Members), link_seconds, builds)
 
 
 def _first_statuses(endpoints: Sequence[str], prober: Prober, seconds: float) -> dict[str, Status]:
@@ -120,10 +127,11 @@ def unreachable(endpoints: Iterable[str], source: str, key: ClientKey | None) ->
 def reasons(endpoints: Iterable[str], key: ClientKey | None) -> list[str]:
     """Return for each endpoint why its node does not answer, after another attempt to connect."""
     with ThreadPoolExecutor() as pool:
-        found = pool.map(
-            lambda endpoint: f"{shown(endpoint)}: {_why_unreachable(endpoint, key)}", endpoints
-        )
-        return list(found)
+        # The context has the time limit of the command.
+        asked = {
+            one: pool.submit(copy_context().run, _why_unreachable, one, key) for one in endpoints
+        }
+        return [f"{shown(endpoint)}: {reason.result()}" for endpoint, reason in asked.items()]
 
 
 def _require_one_cluster(statuses: Mapping[str, Status]) -> None:
@@ -168,7 +176,7 @@ def _why_unreachable(endpoint: str, key: ClientKey | None) -> str:
     """Return why a node does not answer."""
     host, port = parse_address(endpoint)
     try:
-        with socket.create_connection((host, port), timeout=_CONNECT_SECONDS):
+        with socket.create_connection((host, port), timeout=within_limit(_CONNECT_SECONDS)):
             pass
     except socket.gaierror:
         return "there is no host with this name"
@@ -181,15 +189,24 @@ def _why_unreachable(endpoint: str, key: ClientKey | None) -> str:
 
 def _refusal(endpoint: str, key: ClientKey | None) -> str | None:
     """Connect once more; return why that or a request is refused, if it is."""
-    wait_ms = _CONNECT_SECONDS * 1_000
+    wait_ms = within_limit(_CONNECT_SECONDS) * 1_000
     with zmq.Context() as context, closing(Connection(context, endpoint, key=key)) as connection:
         if connection.send(msgspec.msgpack.encode({"op": "status", "id": 1}), wait_ms):
             return _refusal_in(connection.receive() if connection.wait(wait_ms) else None)
         has_ended = connection.has_ended()
-        found = identify(endpoint)
+        found = _identify(endpoint)
         if found is None and has_ended:
             return connection.failure().replace("key=FILE", "--key FILE")
         return found
+
+
+def _identify(endpoint: str) -> str | None:
+    """Return which other program answers at an endpoint in time. A paused node never does."""
+    found: SimpleQueue[str | None] = SimpleQueue()
+    Thread(target=lambda: found.put(identify(endpoint)), daemon=True).start()
+    with suppress(Empty):
+        return found.get(timeout=within_limit(TIMEOUT_MAX))
+    return None
 
 
 def _refusal_in(reply: bytes | None) -> str | None:

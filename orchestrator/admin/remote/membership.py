@@ -33,7 +33,7 @@ class RemoteOperation(Operation):
         self._members = (found if self._without_leader else cluster.look_up()).members
         names = dict.fromkeys(member.id for member in self._members.members)
         super().__init__(cluster, state, list(names), notify)
-        require_supported_nodes(cluster, self.view)
+        require_supported_nodes(cluster)
 
     def observe(self) -> ClusterView:
         """Return the state of the nodes that are members now."""

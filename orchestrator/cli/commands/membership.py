@@ -13,11 +13,13 @@ from raftcache.common.text.program import PROGRAM
 from ...admin.addresses import is_ip_address, parse_address, parse_endpoint, shown
 from ...admin.membership.change import Outcome
 from ...admin.membership.operation import NewNode, Operation
+from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
 from ...display import from_here
 from ...errors import UsageError, reporting_changes
 from ...hosting.config.spec import NODES_MAX
 from ...hosting.membership.commands import LocalOperation, begin
+from ...progress import time_limit
 from ..command import CommandCall, argument, command, number, request_timeout, switch, to_seconds
 from ..console import Console
 from ..status_table import view_as_json
@@ -101,7 +103,7 @@ def run_remove(call: CommandCall) -> None:
     A leader among them transfers its leadership first. Their data directories are kept in
     .cluster/nodes under another name. Refused if the remaining nodes would have no quorum. With
     --endpoints, NODES are names, and the processes run until you stop them. --timeout also limits
-    the wait for a leader.
+    the wait for a leader, and with --endpoints the whole command.
 
     Examples:
         bin/cluster remove n4
@@ -185,7 +187,8 @@ def _begin(call: CommandCall, verb: str, given_up: Sequence[str] = ()) -> Iterat
     else:
         from ...admin.remote.membership import RemoteOperation
 
-        yield RemoteOperation(call.remote, call.console.note)
+        with time_limit(call.options.timeout):
+            yield RemoteOperation(call.remote, call.console.note)
 
 
 @contextmanager
@@ -196,11 +199,11 @@ def _reported(
     began = time.monotonic()
     with beginning as operation, reporting_changes(lambda: _summary(operation.outcomes)):
         yield operation
-    _report(call.console, operation, time.monotonic() - began)
+        view = operation.view
+    _report(call.console, operation, view, time.monotonic() - began)
 
 
-def _report(console: Console, operation: Operation, seconds: float) -> None:
-    view = operation.view
+def _report(console: Console, operation: Operation, view: ClusterView, seconds: float) -> None:
     if not operation.outcomes:
         console.say(f"nothing to do: the nodes are {', '.join(node.name for node in view.nodes)}")
     for outcome in operation.outcomes:

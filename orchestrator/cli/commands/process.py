@@ -15,7 +15,8 @@ from raftcache.monitoring.health.diagnosis import Obstacle
 from ...admin.access import current_view
 from ...admin.cluster import PAUSED, UP
 from ...admin.faults import new_fault_id
-from ...admin.observe.failover import Failover, after_wait, await_slow_election
+from ...admin.observe.election_wait import LeaderWait
+from ...admin.observe.failover import WAIT_SECONDS, Failover, after_wait, first_leader_after
 from ...admin.observe.view import ClusterView
 from ...admin.selectors import HELP
 from ...errors import reporting_changes
@@ -197,7 +198,8 @@ def after_slow_election(call: CommandCall, failover: Failover) -> Failover:
     sys.stdout.flush()
     began = time.monotonic()
     observe = partial(current_view, call.cluster, call.cluster.load())
-    leader = await_slow_election(observe, failover.old_term or 0, call.console.note)
+    views = LeaderWait(WAIT_SECONDS, waited=WAIT_SECONDS).views(observe)
+    leader = first_leader_after(failover.old_term or 0, views)
     return after_wait(failover, time.monotonic() - began, leader)
 
 

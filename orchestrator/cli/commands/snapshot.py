@@ -11,9 +11,9 @@ from raftcache.common.text.program import PROGRAM
 from ...display import counted
 from ...errors import UsageError
 from ...hosting.config.spec import NODES_MAX
-from ...progress import ProgressNotes
+from ...progress import ProgressNotes, time_limit
 from ...units import format_size
-from ..command import CommandCall, argument, command, number, switch
+from ..command import CommandCall, argument, command, number, switch, to_seconds
 
 if TYPE_CHECKING:
     from ...admin.snapshots import Saved
@@ -43,9 +43,10 @@ _OPTIONS = {
     switch("--offline", help="save: read the data of a stopped cluster from disk"),
     argument(
         "--timeout",
-        type=number(1, 3_600),
-        metavar="S",
-        help="save: seconds to wait (default: until there is no progress for 60)",
+        type=lambda text: number(1, 3_600)(text) if text.isdigit() else to_seconds(text),
+        metavar="60s",
+        help="save: how long to wait for the nodes, apart from copying the data; a number means "
+        "seconds (default: until there is no progress for 60s)",
     ),
     argument(
         "--from", dest="node", metavar="NODE", help="save: the data of this node, not of the leader"
@@ -77,7 +78,8 @@ def run_snapshot(call: CommandCall) -> None:
         for name, option in own.items():
             if what != options.what and getattr(options, name):
                 raise UsageError(f"--{option} is not for `snapshot {options.what}`")
-    {"save": _save, "inspect": _inspect, "restore": _restore}[options.what](call)
+    with time_limit(options.timeout):
+        {"save": _save, "inspect": _inspect, "restore": _restore}[options.what](call)
 
 
 def _save(call: CommandCall) -> None:
@@ -138,7 +140,7 @@ def _save_to_stream(call: CommandCall) -> "Saved":
             target = scratch / "saved.snapshot"
             with naming_full_temporary_folder():
                 saved = _save_file(call, target)
-            with target.open("rb") as file:
+            with target.open("rb") as file, time_limit(None):
                 shutil.copyfileobj(file, output)
     return saved
 

@@ -21,7 +21,7 @@ from raftcache.protocol.fault_rules import CLIENTS, FaultRule, wrong_for_clients
 from ...admin.access import require_supported_nodes
 from ...admin.faults import NEW_NODES, DiskFault, FaultList, LinkFault
 from ...admin.links import LinkState, cuts_around, parse_groups
-from ...admin.observe.election_wait import polling_views
+from ...admin.observe.election_wait import LeaderWait
 from ...admin.observe.failover import WAIT_SECONDS, Failover, await_new_leader
 from ...admin.observe.probe import Reply
 from ...admin.observe.view import ClusterView
@@ -276,7 +276,7 @@ def _await_recovery(paths: Paths, change: RuleChange, began: float, *, wait: boo
     has_ended_faults = change.after != change.before
     seconds = WAIT_SECONDS * state.slowness if wait and has_ended_faults else 0.0
     with closing(prober_of(paths, state)) as prober:
-        for view in polling_views(lambda: observe(paths, state, prober), seconds):
+        for view in LeaderWait(seconds).views(lambda: observe(paths, state, prober)):
             require_running(paths, view)
             late = [name for name in view.running if view.node(name).state != "ready"]
             is_settled = view.leader is not None and late == view.diagnose().cut_off(late)

@@ -14,7 +14,7 @@ from orchestrator.admin.cluster import MembershipChange
 from orchestrator.admin.membership.change import ChangeExecutor
 from orchestrator.admin.membership.requests import MembershipRequests
 from orchestrator.admin.membership.transfer import transfer_leadership
-from orchestrator.admin.observe.election_wait import LeaderWait, is_electing, polling_views
+from orchestrator.admin.observe.election_wait import LeaderWait, is_electing
 from orchestrator.admin.observe.failover import Failover
 from orchestrator.admin.remote.membership import RemoteOperation
 from orchestrator.admin.snapshots import await_expected_leader
@@ -23,7 +23,13 @@ from orchestrator.errors import TryAgain, Unfinished
 from orchestrator.hosting import selection
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import locked, new_state
-from orchestrator.progress import reporting_waits
+from orchestrator.progress import (
+    LAST_REQUEST_SECONDS,
+    reporting_waits,
+    time_left,
+    time_limit,
+    within_limit,
+)
 from raftcache.errors import RequestError
 from tests.support.fake_node import refusal
 from tests.support.views import (
@@ -69,6 +75,9 @@ class SlowCluster:
 
     def admin_prober(self, _name):
         return Replies(refusal("timeout", "unknown"))
+
+    def builds(self):
+        return {}
 
     def last_log_lines(self, _name):
         return []
@@ -152,7 +161,7 @@ def test_a_leader_that_only_the_command_cannot_reach_is_no_election():
 def test_a_wait_grows_only_during_an_election_and_up_to_a_minute(slow, usual, election, waited):
     slow.seconds, slow.after = election, NO_MAJORITY
 
-    list(polling_views(slow.observe, usual))
+    list(LeaderWait(usual).views(slow.observe))
 
     assert slow.now == waited
 
@@ -166,7 +175,7 @@ def test_a_wait_stops_growing_when_another_command_waits_for_its_lock(
     slow.seconds = inf
 
     with locked(paths, "kill"):
-        for _ in polling_views(slow.observe, 3):
+        for _ in LeaderWait(3).views(slow.observe):
             if slow.now == 10 and patience is not None:
                 with suppress(TryAgain), locked(paths, "down", seconds=patience):
                     pytest.fail("the lock is held")
@@ -343,3 +352,27 @@ def test_requests_for_the_members_outlast_an_election(slow):
     unanswered_until(slow, slow.seconds)
 
     assert MembershipRequests(slow, slow.load()).members().members == []
+
+
+@pytest.mark.parametrize(("election", "after"), [(inf, None), (2, ELECTED), (0, NO_MAJORITY)])
+def test_the_steps_of_a_command_share_its_time_limit(slow, election, after):
+    slow.seconds, slow.after = election, after
+    unanswered_until(slow)
+
+    with time_limit(7):
+        slow.now += 3
+        with pytest.raises(Unfinished):
+            MembershipRequests(slow, slow.load(), 7).commit({"op": "member_change"})
+
+    assert slow.now == 7
+
+
+def test_a_time_limit_shortens_requests_and_stands_still_during_a_copy(slow):
+    with time_limit(8):
+        with time_limit(None):
+            slow.now += 100
+            assert within_limit(60) == 60
+        assert (within_limit(2), within_limit(60), within_limit(60, 1 / 4)) == (2, 8, 2)
+        slow.now += 9
+        assert within_limit(60) == LAST_REQUEST_SECONDS
+    assert time_left() == inf

@@ -107,9 +107,7 @@ def test_requests_fail_at_the_deadline_if_no_node_runs(cluster, monkeypatch):
 def test_only_valid_changes_are_requested_from_other_hosts(action, argument, error, change):
     members = [*member("n1", None)()["members"], *member("n2", None)()["members"]]
     found = Mock(members=msgspec.convert({"members": members}, Members))
-    access = Mock(
-        is_remote=True, timeout=None, look_up=lambda: found, observe=lambda *_: THREE_READY
-    )
+    access = Mock(is_remote=True, timeout=None, look_up=lambda: found, builds=dict)
     operation = RemoteOperation(access, pytest.fail)
     operation.executor, operation.observe = Mock(), lambda: THREE_READY
 

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from orchestrator.admin.cluster import KILLED
+from orchestrator.admin.observe.election_wait import LeaderWait
 from orchestrator.errors import OrchestratorError, UsageError
 from orchestrator.hosting.folder import deleted_folder
 from orchestrator.hosting.folder.restart_advice import full_restart, restart_of_nodes
@@ -77,7 +78,7 @@ def test_a_learner_does_not_count_in_a_restart_of_several_nodes(described):
 
 
 def test_a_rolling_restart_needs_a_majority_of_other_ready_voters(described, monkeypatch):
-    monkeypatch.setattr(process_control, "polling_views", lambda observe, _: [observe()])
+    monkeypatch.setattr(process_control, "LeaderWait", lambda _: LeaderWait(0))
     operation = SimpleNamespace(paths=described.paths, state=described.state, view=described.view())
 
     process_control._await_majority_without(operation, "n3")

@@ -14,12 +14,11 @@ from raftcache.monitoring.health.links import is_cut
 
 from ....admin.cluster import UP
 from ....admin.faults import FaultList
-from ....admin.observe.election_wait import allow_for_election
+from ....admin.observe.election_wait import LeaderWait
 from ....admin.observe.view import ClusterView
 from ....hosting.access import observe, prober_of
 from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.state import load_existing
-from ....progress import Deadline
 from ..scenario import ScheduledStep
 from .faults import FaultInjector
 from .record import Wait, whole_ms_now
@@ -128,7 +127,7 @@ def await_ready(
     paths = faults.paths
     state = load_existing(paths)
     began_ms = whole_ms_now()
-    deadline = Deadline(None, limit_ms / 1_000)
+    wait = LeaderWait(limit_ms / 1_000)
     reason = ""
     is_announced = False
     with closing(prober_of(paths, state)) as prober:
@@ -146,8 +145,7 @@ def await_ready(
             if not missing:
                 return Wait(waited_ms if reason else 0, reason, view)
             reason = missing
-            allow_for_election(deadline, view)
-            if deadline.left <= 0:
+            if not wait.continues(view):
                 return Wait(waited_ms, reason, None)
             if waited_ms >= ANNOUNCE_MS and not is_announced:
                 notify(f"the next step waits for {reason}")

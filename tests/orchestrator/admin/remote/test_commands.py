@@ -19,6 +19,8 @@ from tests.support.paths import ROOT
 from tests.support.shell import run_here
 from tests.support.waiting import wait_until
 
+from ..scripted import FOREVER_SECONDS
+
 pytestmark = pytest.mark.processes
 
 
@@ -206,3 +208,45 @@ def test_events_are_followed(nodes: Nodes) -> None:
             reported.set()
             listening.kill()
             electing.join()
+
+
+@pytest.fixture
+def silent(nodes, monkeypatch):
+    """Pause a follower, and return its name. Only --timeout can end a wait for it."""
+    for name in (
+        "remote.access.ANSWER_SECONDS",
+        "remote.discovery.ANSWER_SECONDS",
+        "remote.discovery._CONNECT_SECONDS",
+        "membership.requests.ASK_SECONDS",
+    ):
+        monkeypatch.setattr(f"orchestrator.admin.{name}", FOREVER_SECONDS)
+    name = nodes.followers()[0]
+    nodes[name].pause()
+    yield name
+    nodes[name].resume()
+
+
+@pytest.mark.parametrize("timeout", ["8", "8s"])
+def test_a_silent_node_leaves_time_for_a_snapshot(run, silent, timeout):
+    code, _, error = run("snapshot", "save", "saved", "--timeout", timeout)
+
+    assert code == 0, error
+
+
+def test_a_change_that_needs_a_silent_node_ends_at_its_timeout(nodes, run, silent):
+    [other] = {node.name for node in nodes} - {silent, nodes.leader(but=silent)}
+
+    code, _, error = run("remove", other, "--timeout", "2s")
+
+    assert code in {69, 75}, error
+    assert "not committed" in error or "nothing was done" in error
+
+
+@pytest.mark.parametrize("command", ["snapshot save saved", "remove n1", "transfer"])
+def test_a_command_for_only_a_silent_node_ends_at_its_timeout(nodes, run, silent, command):
+    endpoint = nodes[silent].client_endpoint
+
+    code, _, error = run(*command.split(), "--timeout", "100ms", "--endpoints", endpoint)
+
+    assert code == 69
+    assert "does not answer" in error
