@@ -21,6 +21,7 @@ from tests.support.redis_cluster import (
     run,
     send,
 )
+from tests.support.redis_gateway import command
 from tests.support.waiting import BOUND_S, wait_until
 
 LONG_SECONDS = 1_000
@@ -233,6 +234,23 @@ def test_a_worker_records_its_job_on_a_new_connection(cluster, jobs):
     assert not draining.done()
     cluster.advance(LONG_SECONDS)
     draining.result(BOUND_S)
+
+
+def test_a_record_that_has_arrived_during_a_pause_of_the_drain_is_executed(cluster, jobs):
+    """The process wakes up after the end of the drain, and has not even accepted the connection."""
+    large = bytes(500_000)
+    run(jobs, "RPUSH l a; BLPOP l 0")
+    draining = begin_drain(cluster)
+    draining.add_done_callback(lambda _: cluster.gateway.begin_stop())
+
+    def record():
+        cluster.connect(None).send(command("SELECT", JOBS) + command("SET", "taken", large))
+
+    cluster.begin_to_advance(LONG_SECONDS, record)
+    draining.result(BOUND_S)
+    cluster.gateway.stop()
+
+    assert "taken" in cluster.names
 
 
 @pytest.mark.parametrize("text", ["LPOP l", "BLPOP l 0", BLOCKING[-1], TRANSACTIONS[0], SCRIPTS[0]])
