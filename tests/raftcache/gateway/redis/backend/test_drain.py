@@ -103,8 +103,8 @@ def start_workers(cluster, texts):
     workers = [cluster.connect(JOBS) for _ in texts]
     for worker, text in zip(workers, texts, strict=True):
         *earlier, last = text.split("; ")
-        for command in earlier:
-            run(worker, command)
+        for words in earlier:
+            run(worker, words)
         send(worker, last)
     return workers
 
