@@ -257,8 +257,7 @@ class AsyncClient(AsyncCommands[V], ClientBase[V]):
         """Return the current session; open one if there is none.
 
         Raises:
-            Unsupported: The client was created with ``exactly_once=False``, or the cluster does not
-                support sessions yet.
+            Unsupported: The client was created with ``exactly_once=False``.
         """
         self._check_usable()
         self._own_loop()

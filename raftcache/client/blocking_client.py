@@ -256,8 +256,7 @@ class Client(Commands[V], ClientBase[V], Closeable):
         """Return the current session; open one if there is none.
 
         Raises:
-            Unsupported: The client was created with ``exactly_once=False``, or the cluster does not
-                support sessions yet.
+            Unsupported: The client was created with ``exactly_once=False``.
         """
         deadline_ms = self._deadline_ms(timeout)
         self._check_usable()

@@ -14,7 +14,6 @@ from raftcache.client import AsyncNearCache, NearCache
 from raftcache.client.requests import maps
 from raftcache.client.requests.prefixes import keys_used, with_prefix
 from raftcache.client.requests.value_codecs import BYTES
-from raftcache.client.requests.wire_format import error_of
 from raftcache.gateway.api import operations as gateway
 from raftcache.operations import OPERATIONS, OperationType, Wire
 from raftcache.protocol.operations import OperationBuilder
@@ -211,13 +210,6 @@ def test_the_store_knows_which_operations_rewrite_values(name):
     row = OPERATIONS[name]
 
     assert commands.may_rewrite([command_of(row)]) == row.rewrites
-
-
-@pytest.mark.parametrize("name", OPERATIONS)
-def test_an_operation_on_keys_that_a_node_lacks_is_unsupported(name):
-    error = error_of({"error": "bad_request", "message": f"unknown `op` `{name}`"})
-
-    assert isinstance(error, client.Unsupported) == (OPERATIONS[name].scope == "keys")
 
 
 @pytest.mark.parametrize("kind", get_args(gateway.AnyOperation))

@@ -16,37 +16,23 @@ class Node(MemoryNode):
     """``before`` is called with each request, and may return the reply instead."""
 
     has_flushes = False
-    is_old = False
-    """Whether it answers like the first release, without ``keep_bound`` and lifetimes in pages."""
+    """If False, it refuses each flush as too large, so that the keys are deleted in parts."""
 
     def __init__(self):
         self.before = lambda _request: None
         super().__init__()
-        self._script = lambda _, request: self.before(request) or self._serve_as_release(request)
-        self.edit = self._edit
+        self._script = lambda _, request: self.before(request) or self._serve_or_refuse(request)
 
-    def _serve_as_release(self, request):
+    def _serve_or_refuse(self, request):
         if "flush" in request and not self.has_flushes:
-            return refusal("unsupported")
-        if self.is_old and any("keep_bound" in op for op in request.get("ops", ())):
-            return {"results": [refusal("unsupported")] * len(request["ops"])}
+            return refusal("too_large")
         return self._serve(request)
-
-    def _edit(self, _request, reply):
-        for item in reply.get("items", ()) if self.is_old else ():
-            item.pop("session", None), item.pop("ttl_ms", None)
-        return reply
 
 
 @pytest.fixture
 def node():
     with Node() as made:
         yield made
-
-
-@pytest.fixture(params=["without flushes", "first release"])
-def release(request, node):
-    node.is_old = request.param == "first release"
 
 
 @pytest.fixture
@@ -61,10 +47,9 @@ def _small_pages(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("nodes", ["small flush", "large flush", "no flush", "first release"])
+@pytest.mark.parametrize("nodes", ["small flush", "large flush", "flush too large"])
 def test_only_bound_and_pinned_keys_and_those_of_delays_stay(client, node, nodes, monkeypatch):
     node.has_flushes = nodes in ("small flush", "large flush")
-    node.is_old = nodes == "first release"
     if nodes == "large flush":
         monkeypatch.setattr(flushes, "LISTED_MAX", 2)
     client.set("bound", "", bind=True)
@@ -108,7 +93,7 @@ def test_a_near_cache_forgets_the_keys_of_a_large_flush(client, node, other, mon
 
 
 @ONCE
-def test_keys_that_are_written_after_the_listing(client, other, release, monkeypatch):
+def test_keys_that_are_written_after_the_listing(client, other, monkeypatch):
     client.set_many({"bound": "", "counter": "7", "z": ""})
     shop, perform = other.namespace("shop/"), client.inner._perform
     writes = [
@@ -143,7 +128,7 @@ def test_clear_ends_although_keys_are_added_ahead_of_it(client, other, monkeypat
 
 
 @ONCE
-def test_requests_and_replies_that_are_too_large_are_split(client, node, release, monkeypatch):
+def test_requests_and_replies_that_are_too_large_are_split(client, node, monkeypatch):
     monkeypatch.setattr(clearing, "PAGE_KEYS", 500)
     for number in range(7):
         client.set(f"large/{number}", b"x" * 2**20)

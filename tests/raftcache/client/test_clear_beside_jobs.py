@@ -50,13 +50,13 @@ def keys_of(client):
     return client.collect(client.keys())
 
 
-@pytest.mark.parametrize("nodes", ["small flush", "large flush", "no flush", "lost replies"])
+@pytest.mark.parametrize("nodes", ["small flush", "large flush", "flush too large", "lost replies"])
 def test_all_keys_around_the_databases_with_jobs_are_deleted(client, node, nodes, monkeypatch):
     if nodes == "large flush":
         monkeypatch.setattr(flushes, "LISTED_MAX", 0)
-    elif nodes == "no flush":
+    elif nodes == "flush too large":
         node.store.refuse = lambda request: (
-            refusal("unsupported") if "flush" in str(request) else None
+            refusal("too_large") if "flush" in str(request) else None
         )
     client.set_many({"redis/1/page": "", "redis/15/anything": "", "redis/2/a~pinned": ""})
     write(node.ask, b"redis/1/celery", "list")

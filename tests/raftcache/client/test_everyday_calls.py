@@ -12,7 +12,6 @@ from raftcache import Client
 from raftcache.client import (
     Append,
     AsyncNearCache,
-    BadRequest,
     Compare,
     Conflict,
     Copy,
@@ -29,11 +28,9 @@ from raftcache.client import (
     TooLarge,
     TxnResult,
     Undecodable,
-    Unsupported,
     WrongType,
 )
 from raftcache.client.recipes import Election, Semaphore
-from raftcache.client.requests.wire_format import error_of
 from tests.support.clients import connected
 from tests.support.waiting import BOUND_S, wait_until
 
@@ -422,16 +419,6 @@ def test_near_cache_of_a_namespace_has_its_keys(root, shop):
         near.until(lambda: near.get("f/a") == 4)
         with pytest.raises(ValueError, match="b'g' does not begin with b'f/'"):
             near.get("g")
-
-
-@pytest.mark.parametrize("where", ["", "`then[0]`: "])
-def test_an_operation_that_an_earlier_release_lacks_is_unsupported(where):
-    def refusal(op):
-        return error_of({"error": "bad_request", "message": f"{where}unknown `op` `{op}`"})
-
-    assert type(refusal("append")) is Unsupported
-    assert "`append` needs a newer release" in str(refusal("append"))
-    assert type(refusal("apend")) is BadRequest
 
 
 def test_empty_values_and_revision_0_are_not_taken_for_missing_ones(cache):

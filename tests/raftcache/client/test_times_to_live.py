@@ -34,7 +34,6 @@ def test_seconds_become_milliseconds(plan, op, ttl_ms):
 
 
 def test_omitted_ttl_is_not_sent():
-    """A server of an older release would refuse it."""
     write = PLANS.write(Set("k", "v"), wire_format.mod_rev_of)
 
     assert "ttl_ms" not in write.fields

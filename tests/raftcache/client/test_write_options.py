@@ -2,7 +2,6 @@
 
 import itertools
 import operator
-from contextlib import nullcontext
 
 import pytest
 
@@ -14,7 +13,6 @@ from raftcache.client import (
     Fenced,
     RequestError,
     Set,
-    Unsupported,
 )
 from tests.support.fake_node import refusal
 from tests.support.memory_node import MemoryNode
@@ -151,17 +149,3 @@ def test_error_of_one_key_in_get_many_is_raised(client, node):
 
     with pytest.raises(RequestError, match="as scripted"):
         client.get_many(["k"])
-
-
-@pytest.mark.parametrize("lifetime", [{}, {"ttl": 600}, {"bind": True}])
-def test_update_loses_no_lifetime_in_a_cluster_that_lacks_keep_ttl(client, node, lifetime):
-    client.set("k", "1", **lifetime)
-    serve = node._script
-    node._script = lambda _node, request: (
-        refusal("unsupported") if request.get("keep_ttl") else serve(node, request)
-    )
-
-    with pytest.raises(Unsupported) if lifetime else nullcontext():
-        client.update("k", lambda old: old + b"2")
-
-    assert client.get("k") == (b"1" if lifetime else b"12")

@@ -204,7 +204,7 @@ class BlockingTransport:
         self, call: routing.RoutedCall, step: routing.Send, op: str, fields: maps.Operation
     ) -> maps.Result | None:
         """Send one request. Return the reply if it completes the call."""
-        request_id = fields.get("id", self.next_id())  # in `member_add`, the name of the member
+        request_id = fields.get("id", self.next_id())  # in `member_replace`, the name of the member
         request = wire_format.encode_request(
             op, fields, request_id=request_id, timeout_ms=step.timeout_ms
         )

@@ -14,7 +14,6 @@ from raftcache.client import (
     OutcomeUnknown,
     OverQuota,
     Timeout,
-    Unsupported,
 )
 from raftcache.client.requests.specs import OPERATIONS_MAX
 from tests.raftcache.client.scripted import ask
@@ -306,7 +305,7 @@ def test_each_call_is_one_request_if_batching_is_off(store):
     assert store.ops() == ["set"] * 10
 
 
-@pytest.mark.parametrize("error", [OverQuota, NoSpace, Unsupported])
+@pytest.mark.parametrize("error", [OverQuota, NoSpace])
 def test_a_write_is_not_refused_because_of_another_one_in_its_batch(store, error):
     def refuse(request: Request) -> Fields | None:
         keys = [op.get("key") for op in request.get("ops", [request])]

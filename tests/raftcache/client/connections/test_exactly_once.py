@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from raftcache.client import (
+    BadRequest,
     Compare,
     Conflict,
     Get,
@@ -19,7 +20,6 @@ from raftcache.client import (
     Unreachable,
     Unsupported,
 )
-from raftcache.client.requests import sessions
 from tests.support.clients import Blocking, connected
 from tests.support.fake_node import FakeNode, Fields, Request, refusal
 from tests.support.memory_node import serving
@@ -181,55 +181,14 @@ def test_dropped_reply_raises_an_error_with_applied_yes(kind, store):
     assert caught.value.applied == "yes"
 
 
-def test_writes_are_not_retried_if_the_cluster_lacks_sessions(kind, store, monkeypatch):
-    """This happens during an upgrade."""
-    monkeypatch.setattr(sessions, "NEW_CLUSTER_MS", 0)
-    store.refuse = lambda r: refusal("unsupported") if r["op"] == "session_open" else None
-    with serving(store, 2) as nodes, connected(kind, *nodes) as client:
-        assert client.incr("n") == 1
-        assert "seq" not in store.requests[-1]
-        with pytest.raises(Unsupported, match="upgraded"):
-            client.session()
+@pytest.mark.parametrize("error", [Unsupported, BadRequest])
+def test_a_write_is_never_sent_without_the_session_that_was_refused(client, store, error):
+    store.refuse = lambda r: refusal(error.code) if r["op"] == "session_open" else None
 
-        store.trouble = dies_of("incr")
-        with pytest.raises(OutcomeUnknown):
-            client.incr("n")
-    assert store.ops().count("incr") == 2
+    with pytest.raises(error):
+        client.incr("n")
 
-
-def test_first_write_waits_until_a_new_cluster_supports_sessions(connect, store, monkeypatch):
-    """Its leader refuses them until it has heard from every member."""
-    monkeypatch.setattr(sessions, "NEW_CLUSTER_MS", 60_000)
-    refusals = [refusal("unsupported")] * 3
-    store.refuse = lambda r: refusals.pop() if r["op"] == "session_open" and refusals else None
-    client = connect(timeout=120)
-    client.incr("n")
-
-    assert store.ops() == ["session_open"] * 4 + ["incr"]
-    assert store.requests[-1]["seq"] == 1
-
-
-def test_writes_use_a_session_once_the_cluster_supports_it(connect, store, monkeypatch):
-    monkeypatch.setattr(sessions, "NEW_CLUSTER_MS", 0)
-    store.refuse = lambda r: refusal("unsupported") if r["op"] == "session_open" else None
-    client = connect(timeout=60)
-    client.incr("n")
-    assert client.state is None
-
-    store.refuse = lambda _request: None
-    client.until(lambda: client.incr("n") and client.state is State.CONNECTED)
-    assert store.requests[-1]["seq"] == 1
-
-
-@pytest.mark.parametrize(("deadline_ms", "waited_ms"), [(60_000, 2_000), (1_000, 500), (0, 0)])
-def test_wait_for_sessions_happens_once_and_leaves_half_of_the_timeout(deadline_ms, waited_ms):
-    backoff, now_ms = sessions.OpenBackoff(), 0
-    while pause_ms := backoff.on_refusal(now_ms, deadline_ms):
-        now_ms += pause_ms
-
-    assert now_ms == waited_ms
-    assert backoff.retry_at_ms == now_ms + sessions.RETRY_UNSUPPORTED_MS
-    assert backoff.on_refusal(backoff.retry_at_ms, 120_000) == 0
+    assert store.ops() == ["session_open"]
 
 
 def test_write_is_not_sent_if_its_session_cannot_be_opened(client, store):
@@ -242,7 +201,7 @@ def test_write_is_not_sent_if_its_session_cannot_be_opened(client, store):
 
 
 def test_doubt_about_a_session_is_no_doubt_about_the_write(client, store):
-    message = "n1 has no majority: the write may or may not be applied; read to find out"
+    message = "n1 has no majority: try again"
     unknown = refusal("timeout") | {"applied": "unknown", "message": message}
     store.refuse = lambda request: unknown if request["op"] == "session_open" else None
 
