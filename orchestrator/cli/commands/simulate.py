@@ -15,11 +15,11 @@ from ...display import counted, from_here
 from ...documentation import find_page
 from ...errors import EXIT_CHECK_FAILED, EXIT_INTERRUPTED, EXIT_OK, UsageError
 from ...verification.chaos.reporting.results import create_runs, runs_beside
-from ...verification.simulation.aliases import alias_of, name_of, renamed
 from ...verification.simulation.gateways.aims import AIMS
 from ...verification.simulation.gateways.faults import GATEWAY_FAULTS
 from ...verification.simulation.gateways.job_clients import MODELS
 from ...verification.simulation.gateways.job_verdict import ALLOWED
+from ...verification.simulation.json_names import FAULT_KEYS, POINT_KEYS
 from ...verification.simulation.nemesis.all_faults import ALL_KINDS
 from ...verification.simulation.nemesis.crash_points import POINTS
 from ...verification.simulation.parallel import Lost, Tally, run_seeds
@@ -126,7 +126,7 @@ def run_simulate(call: CommandCall) -> int:
 
 def _options(call: CommandCall) -> RunOptions:
     given = call.options
-    if name_of("profile", given.profile) not in PROFILES:
+    if given.profile not in PROFILES:
         raise UsageError(f"no profile '{given.profile[:40]}'", hint=f"one of {', '.join(PROFILES)}")
     changes: dict[str, Any] = {}
     try:
@@ -262,8 +262,8 @@ def _many(call: CommandCall, options: RunOptions) -> int:
         seconds=round(tally.seconds, 3),
         events=tally.events,
         operations=tally.operations,
-        faults=_by_alias("faults", tally.faults),
-        points=_by_alias("points", tally.points),
+        faults=_with_keys(FAULT_KEYS, tally.faults),
+        points=_with_keys(POINT_KEYS, tally.points),
         counts=dict(sorted(tally.counts.items())),
         failed=[as_json(outcome, options) for outcome in tally.failed],
         lost=[{"seed": lost.seed, "what": lost.what} for lost in tally.lost],
@@ -411,16 +411,15 @@ def _say_verdict(console: Console, tally: Tally, *, interrupted: bool) -> None:
 
 
 def as_json(outcome: Outcome, options: RunOptions) -> dict[str, Any]:
-    """Return an outcome for JSON, with the names of the releases."""
+    """Return an outcome for JSON."""
     return {
         **msgspec.to_builtins(outcome),
-        "profile": msgspec.to_builtins(renamed(outcome.profile, alias_of)),
-        "strikes": [(number, alias_of("faults", kind)) for number, kind in outcome.strikes],
-        "faults": _by_alias("faults", outcome.faults),
-        "points": _by_alias("points", outcome.points),
+        "strikes": [(number, FAULT_KEYS.get(kind, kind)) for number, kind in outcome.strikes],
+        "faults": _with_keys(FAULT_KEYS, outcome.faults),
+        "points": _with_keys(POINT_KEYS, outcome.points),
         "repeat": how_to_repeat(outcome, options),
     }
 
 
-def _by_alias(field: str, counts: dict[str, int]) -> dict[str, int]:
-    return dict(sorted((alias_of(field, name), count) for name, count in counts.items()))
+def _with_keys(keys: dict[str, str], counts: dict[str, int]) -> dict[str, int]:
+    return dict(sorted((keys.get(name, name), count) for name, count in counts.items()))

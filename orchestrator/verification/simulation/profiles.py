@@ -5,13 +5,11 @@ frequency: some runs lose messages and never crash, others crash often on a perf
 """
 
 from collections.abc import Callable
-from functools import partial
 from random import Random
 from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from .aliases import alias_of, name_of
 from .gateways.aims import AIMS
 from .gateways.faults import GATEWAY_FAULTS
 from .gateways.job_clients import LIBRARY_QUEUES, MODELS
@@ -91,7 +89,7 @@ def _variant(base: Draw, **fields: Any) -> Draw:
 
 def draw_profile(seed: int | str, name: str = "swarm") -> Profile:
     """Return the profile of a seed, from the group ``name``."""
-    return PROFILES[name_of("profile", name)](Random(f"{seed}/profile"))
+    return PROFILES[name](Random(f"{seed}/profile"))
 
 
 def draw_swarm(random: Random) -> Profile:
@@ -606,4 +604,4 @@ def _with_needs(profile: Profile) -> Profile:
 
 def _draw_points(random: Random, *, at_least: int = 0) -> tuple[str, ...]:
     count = max(at_least, random.choice((0, 2, 5, 15)))
-    return tuple(sorted(random.sample(tuple(POINTS), count), key=partial(alias_of, "points")))
+    return tuple(sorted(random.sample(tuple(POINTS), count)))

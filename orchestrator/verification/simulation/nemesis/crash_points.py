@@ -26,7 +26,6 @@ from raftcache.storage.snapshot_receiver import INCOMING_PREFIX
 from raftcache.storage.wal import WalBatch
 from raftcache.storage.wal_format import NEXT_NAME
 
-from ..aliases import alias_of
 from ..world.calls import peer_frame
 from ..world.network import isolated
 from ..world.process import Killed, Process
@@ -270,8 +269,7 @@ def watch_points(faults: FaultInjector, names: Iterable[str], seed: int | str) -
     """Force something at these points, each after it was passed a few times."""
     for name in names:
         point = POINTS[name]
-        # The alias never changes, so a seed means the same run when a point is renamed.
-        callback = _forcing(faults, point, Random(f"{seed}/point/{alias_of('points', name)}"))
+        callback = _forcing(faults, point, Random(f"{seed}/point/{name}"))
         faults.cluster.watched.setdefault(point.reported, []).append(callback)
 
 

@@ -11,7 +11,7 @@ import pytest
 from orchestrator.cli import main
 from orchestrator.cli.commands import simulate
 from orchestrator.verification.simulation import run
-from orchestrator.verification.simulation.aliases import alias_of
+from orchestrator.verification.simulation.json_names import FAULT_KEYS
 from orchestrator.verification.simulation.parallel import Lost
 from orchestrator.verification.simulation.profiles import PROFILES
 from orchestrator.verification.simulation.run import Outcome, RunOptions, run_seed
@@ -60,7 +60,7 @@ def test_single_seed_prints_a_json_document(capsys: Captured) -> None:
     output = json.loads(capsys.readouterr().out)
     outcome = run_seed(5)
     assert (output["ok"], output["seed"], output["failure"]) == (True, 5, None)
-    faults = {alias_of("faults", name): count for name, count in outcome.faults.items()}
+    faults = {FAULT_KEYS.get(name, name): count for name, count in outcome.faults.items()}
     assert (output["trace_hash"], output["faults"]) == (outcome.trace_hash, faults)
     assert output["repeat"] == "bin/cluster simulate --seed 5"
 
