@@ -41,9 +41,9 @@ class GatewayRun:
         self._workload = workload
         self._random = Random(f"{cluster.seed}/gateways/clients")
         self._gateways = faults.gateways
+        cleanup.enter_context(replaced(cluster, self._processes))
         self._loop = SimulatedLoop(cluster.scheduler, self._fork_random())
         """The loop of all clients."""
-        cleanup.enter_context(replaced(cluster, self._processes))
         cleanup.callback(self._dispose)
         aims = Aims(faults)
         for number in range(1, cluster.profile.gateways + 1):

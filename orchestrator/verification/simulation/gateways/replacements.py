@@ -21,6 +21,8 @@ from raftcache.client.connections.shared.connection import Connection
 from raftcache.client.connections.shared.zmq_context import ZmqContext
 from raftcache.client.requests.members import client_name
 from raftcache.common.system import clocks, tcp_keepalive, tcp_state
+from raftcache.gateway.redis import limits
+from raftcache.gateway.redis.connections import connection, total_memory
 
 from ..cluster import SimulatedCluster
 from .client_socket import NEVER
@@ -35,16 +37,16 @@ _MODULES: Final = (
 )
 """The names of the modules whose references are replaced begin like this."""
 _INPUT_LIMITS: Final = {
-    "SMALL_INPUT_BYTES": 1,
-    "READ_BYTES": 2,
-    "TRAFFIC_BYTES": 2,
-    "TURN_BYTES": 3,
-    "BACKLOG_BYTES_MAX": 4,
-    "RESERVE_COMMAND_BYTES_MAX": 6,
-    "RESERVE_BYTES": 8,
-    "CONNECTIONS_BYTES_MAX": 16,
+    "SMALL_INPUT_BYTES": (limits, 1),
+    "READ_BYTES": (connection, 2),
+    "TRAFFIC_BYTES": (total_memory, 2),
+    "TURN_BYTES": (limits, 3),
+    "BACKLOG_BYTES_MAX": (limits, 4),
+    "RESERVE_COMMAND_BYTES_MAX": (limits, 6),
+    "RESERVE_BYTES": (limits, 8),
+    "CONNECTIONS_BYTES_MAX": (limits, 16),
 }
-"""The limits that a profile can shrink, as multiples of its ``small_input_bytes``."""
+"""The limits that a profile can shrink: their modules, and multiples of ``small_input_bytes``."""
 
 
 def replaced(cluster: SimulatedCluster, processes: Callable[[], list[GatewayProcess]]) -> ExitStack:
@@ -54,15 +56,17 @@ def replaced(cluster: SimulatedCluster, processes: Callable[[], list[GatewayProc
         return next(each for each in processes() if each.loop is asyncio.get_running_loop())
 
     pairs = (*_clocks(cluster), *_randomness(cluster), *_sockets(running))
-    substitutes = {id(original): substitute for original, substitute in pairs}
-    changes = [
-        (owner, name, substitutes[id(value)])
-        for owner, name, value in _references()
-        if id(value) in substitutes
-    ]
-    if unit := cluster.profile.small_input_bytes:
-        limits = ((owner, name) for owner, name, _ in _references() if name in _INPUT_LIMITS)
-        changes += [(owner, name, unit * _INPUT_LIMITS[name]) for owner, name in limits]
+    references = list(_references())
+    changes: list[tuple[object, str, object]] = []
+    for original, substitute in pairs:
+        places = [(owner, name) for owner, name, value in references if value is original]
+        assert places, f"the simulator replaces {original!r}, which the gateway no longer uses"
+        changes += [(owner, name, substitute) for owner, name in places]
+    unit = cluster.profile.small_input_bytes
+    for limit, (module, factor) in _INPUT_LIMITS.items():
+        original = getattr(module, limit)  # So a limit can't be renamed unnoticed.
+        owners = [owner for owner, name, value in references if (name, value) == (limit, original)]
+        changes += [(owner, limit, unit * factor) for owner in owners if unit]
     log = logging.getLogger("raftcache")
     changes += [
         (ZmqContext, "started", lambda _: None),
