@@ -33,19 +33,19 @@ def skips_a_revision(original: Callable[..., WatchResult]) -> Callable[..., Watc
     return events_for
 
 
-def repeats_a_revision(_: Any) -> Callable[..., Any]:
+def repeats_a_revision(original: Callable[..., Any]) -> Callable[..., Any]:
 
-    def past(feed: EventFeed, from_rev: int) -> Any:
-        return feed._keyspace.history.changes_after(from_rev - 2)
+    def past_of(feed: EventFeed, watch: Watch, from_rev: int) -> Any:
+        return original(feed, watch, max(feed.oldest, from_rev - 1))
 
-    return past
+    return past_of
 
 
-def reports_compaction_too_early(past: Callable[..., Any]) -> Callable[..., Any]:
+def reports_compaction_too_early(original: Callable[..., Any]) -> Callable[..., Any]:
 
-    def gone(feed: EventFeed, from_rev: int) -> Any:
+    def gone(feed: EventFeed, watch: Watch, from_rev: int) -> Any:
         if from_rev >= feed.store_rev:
-            return past(feed, from_rev)
+            return original(feed, watch, from_rev)
         return Failure("compacted", "it is gone", oldest=feed.store_rev)
 
     return gone
@@ -55,9 +55,9 @@ def reports_compaction_too_early(past: Callable[..., Any]) -> Callable[..., Any]
 @pytest.mark.parametrize(
     ("name", "bug"),
     [
-        ("past", reports_compaction_too_early),
+        ("past_of", reports_compaction_too_early),
         ("events_for", skips_a_revision),
-        ("past", repeats_a_revision),
+        ("past_of", repeats_a_revision),
     ],
 )
 def test_a_watch_that_loses_or_repeats_is_noticed(
