@@ -36,6 +36,5 @@ def shared_cluster(tmp_path_factory):
 def empty_cluster(shared_cluster):
     """The shell of a cluster with one node and no keys."""
     with Client([shared_cluster.remembered()["nodes"][0]["client"]], timeout=BOUND_S) as cache:
-        cache.session()  # Wait until the node accepts the newest command version.
         cache.delete_range("")
     return shared_cluster

@@ -33,7 +33,6 @@ def shell(tmp_path_factory):
 @pytest.fixture(autouse=True)
 def cache(shell):
     with Client([shell.remembered()["nodes"][0]["client"]], timeout=BOUND_S) as cache:
-        cache.session()  # Wait until the node accepts the newest command version.
         cache.delete_range("")
         yield cache
 

@@ -9,11 +9,9 @@ import pytest
 
 from orchestrator.admin.data.client import OneShotClient
 from orchestrator.hosting.config.spec import REDIS_OFFSET
-from raftcache.client import Client
 from tests.support.pages import calls, programs
 from tests.support.paths import ROOT
 from tests.support.shell import cluster_in
-from tests.support.waiting import BOUND_S
 
 pytestmark = pytest.mark.processes
 
@@ -35,8 +33,6 @@ CELERY_BROKER_CONNECTION_TIMEOUT = 120
 
 def wait_until_ready(shell):
     shell.status("ok")
-    with Client([node["client"] for node in shell.remembered()["nodes"]], timeout=BOUND_S) as cache:
-        cache.session()  # Wait until the nodes accept the newest command version.
 
 
 def run_site(folder, settings, *arguments):

@@ -6,9 +6,8 @@ from contextlib import contextmanager
 import pytest
 
 from orchestrator.hosting.config.spec import REDIS_OFFSET
-from raftcache.client import Client
 from tests.support.shell import SMALL_LOG, cluster_in
-from tests.support.waiting import BOUND_S, wait_until
+from tests.support.waiting import wait_until
 
 from ..servers import Server
 from .sites import (
@@ -78,8 +77,6 @@ class Site:
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory):
     with cluster_in(tmp_path_factory.mktemp("cluster"), CLUSTER) as shell:
-        with Client([shell.remembered()["nodes"][0]["client"]], timeout=BOUND_S) as client:
-            client.session()  # Wait until the node accepts the newest command version.
         yield shell
 
 
