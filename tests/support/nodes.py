@@ -29,7 +29,7 @@ Reply = dict[str, Any]
 ANSWER_MS = int(BOUND_S * 1_000)
 HOST = "127.0.0.1"
 _TEMPORARY_ERRORS = {"no_leader", "not_leader", "timeout", "overloaded"}
-"""The errors during an election, and before a new cluster has enabled all operations."""
+"""The errors during an election."""
 _LONG_ELECTION_TIMEOUT = {"election_timeout_min_ms": 1_000, "election_timeout_max_ms": 2_000}
 SEGMENT_BYTES = 2 * 1024 * 1024
 

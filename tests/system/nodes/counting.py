@@ -19,7 +19,7 @@ PATIENCE_MS = 1_000
 PAUSE_S = 0.005
 """The pause between two increments."""
 TTL_MS = 600_000
-AGAIN = frozenset({"timeout", "no_leader", "overloaded", "unsupported"})
+AGAIN = frozenset({"timeout", "no_leader", "overloaded"})
 """Errors after which the request is sent again."""
 
 
