@@ -2,53 +2,15 @@
 
 import ipaddress
 import re
-from typing import NamedTuple
+
+from raftcache.common.network.addresses import EVENTS_OFFSET, PEER_OFFSET, Address, split_address
 
 PORT = 7400
 """The default port for clients."""
-PEER_OFFSET = 100
-"""The port for other nodes, relative to that for clients."""
-EVENTS_OFFSET = 200
-"""The port for subscribers of events."""
 PORT_MAX = 65_535 - EVENTS_OFFSET
 
 _LABEL = r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"
 _HOST = re.compile(rf"(?=.{{1,253}}$){_LABEL}(\.{_LABEL})*\.?")
-
-
-class Address(NamedTuple):
-    """Where a node listens, or can be reached."""
-
-    host: str
-    port: int
-
-    def __str__(self) -> str:
-        """Return the address as users write it."""
-        return f"{self._bracketed}:{self.port}"
-
-    @property
-    def client(self) -> str:
-        """The ZeroMQ endpoint for clients."""
-        return f"tcp://{self}"
-
-    @property
-    def peer(self) -> str:
-        """The endpoint for other nodes."""
-        return f"tcp://{self._bracketed}:{self.port + PEER_OFFSET}"
-
-    @property
-    def events(self) -> str:
-        """The endpoint for subscribers of events."""
-        return f"tcp://{self._bracketed}:{self.port + EVENTS_OFFSET}"
-
-    @property
-    def is_wildcard(self) -> bool:
-        """Whether the address stands for all addresses of a host."""
-        return self.host in {"0.0.0.0", "::", "*"}  # noqa: S104 - to compare
-
-    @property
-    def _bracketed(self) -> str:
-        return f"[{self.host}]" if ":" in self.host else self.host
 
 
 def parse_address(text: str, default_port: int = PORT) -> Address:
@@ -58,18 +20,17 @@ def parse_address(text: str, default_port: int = PORT) -> Address:
         ValueError: the message says what is allowed.
     """
     plain = text.strip().removeprefix("tcp://")
-    match = re.fullmatch(r"(\[[0-9A-Fa-f:.]+\]|[^:\[\]]+)(?::([0-9]{1,5}))?", plain)
-    if match is None and re.fullmatch(r"[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*", plain):
+    if re.fullmatch(r"[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*", plain):
         raise ValueError(f"'{text[:60]}': write an IPv6 address in brackets, as in [::1]:{PORT}")
     if plain.startswith(("http://", "https://", "redis://", "rediss://")):
         raise ValueError(
             f"'{text[:60]}' is the address of a gateway, not of a node; use a node's host and its "
             f"port for clients, as in n1:{PORT}"
         )
-    if match is None:
+    if not re.fullmatch(r"(\[[0-9A-Fa-f:.]+\]|[^:\[\]]+)(:[0-9]{1,5})?", plain):
         raise ValueError(f"'{text[:60]}' is not an address; use a host and a port, as in n1:{PORT}")
-    host, port = match[1].strip("[]"), int(match[2] or default_port)
-    if match[2] and not 1 <= port <= PORT_MAX:
+    host, port = split_address(plain, default_port)
+    if not 1 <= split_address(plain, PORT).port <= PORT_MAX:  # The default may be 0.
         raise ValueError(
             f"port {port} is not allowed; use 1 to {PORT_MAX}, because the node also uses the "
             f"ports {port + PEER_OFFSET} and {port + EVENTS_OFFSET}"

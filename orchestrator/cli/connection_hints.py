@@ -6,6 +6,7 @@ from typing import Any
 from urllib.parse import quote
 
 from raftcache.common.formats.redis_databases import job_databases_of
+from raftcache.common.network.addresses import split_address
 from raftcache.common.text.program import PROGRAM
 
 from ..display import from_here
@@ -90,7 +91,7 @@ def _print_redis(console: Console, state: ClusterState, spec: Spec, token: str |
 def _redis_cli(state: ClusterState, token: str | None) -> str:
     """Return the command for the Redis gateway. Other users could see a token in an argument."""
     scheme, _, address = state.redis_url.partition("://")
-    host, _, port = address.rpartition(":")
+    host, port = split_address(address)
     command = f"redis-cli -p {port}" if host == "127.0.0.1" else f"redis-cli -h {host} -p {port}"
     if scheme == "rediss":
         command += " --tls --cacert FILE" if token else " --tls --cacert FILE -a TOKEN"

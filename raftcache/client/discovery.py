@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftcache.common.network.addresses import split_address
 from raftcache.common.process.environment import read_variable
 from raftcache.common.system.cluster_support import ADVICE_FOR_WINDOWS, CAN_RUN_CLUSTER
 from raftcache.common.system.unix_sockets import HAS_UNIX_SOCKETS, accepts_connections
@@ -113,8 +114,7 @@ def _may_be_file(path: Path) -> bool:
 
 def _with_port(address: str) -> str:
     """Add the default port of a node, as commands do, to an address without one."""
-    host = address.removeprefix("tcp://")
-    return f"{address}:{_PORT}" if ":" not in host or host.endswith("]") else address
+    return f"{address}:{_PORT}" if split_address(address, -1).port < 0 else address
 
 
 def local_arguments(folder: str | Path | None, options: dict[str, Any]) -> dict[str, Any]:

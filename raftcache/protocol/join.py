@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from raftcache.common.network.addresses import split_address
 from raftcache.errors import MalformedFrames
 from raftcache.raft.configuration import Configuration
 from raftcache.raft.types import Index, ServerId
@@ -17,7 +18,7 @@ MARK: Final = b"\xc1"
 """A byte that MessagePack never uses."""
 NAME_BYTES_MAX: Final = 64
 
-_ENDPOINT: Final = re.compile(r"tcp://([A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]):([0-9]{1,5})")
+_ENDPOINT: Final = re.compile(r"tcp://([A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]):[0-9]{1,5}")
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,63}")
 
 
@@ -135,8 +136,7 @@ def decode_join_frame(data: bytes) -> JoinFrame:
 
 def is_endpoint(text: str) -> bool:
     """Return whether a node can connect to this ZeroMQ endpoint."""
-    match = _ENDPOINT.fullmatch(text)
-    return match is not None and 0 < int(match[2]) < 2**16
+    return _ENDPOINT.fullmatch(text) is not None and 0 < split_address(text).port < 2**16
 
 
 def is_node_name(text: str) -> bool:

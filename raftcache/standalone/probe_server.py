@@ -15,7 +15,7 @@ from aiohttp.web import BaseRequest, StreamResponse
 
 from raftcache.gateway.api.routes import Router
 from raftcache.gateway.http.bodies import BodyReader
-from raftcache.gateway.http.listener import listen, split_address
+from raftcache.gateway.http.listener import listen, parse_listener
 from raftcache.gateway.http.server import ConnectionLimits, HttpServer
 from raftcache.gateway.request_handler import Handler
 
@@ -47,7 +47,7 @@ class ProbeServer:
     """
 
     def __init__(self, address: str, admin_endpoint: str, is_alive: Callable[[], bool]) -> None:
-        self._listener = listen(*split_address(address))
+        self._listener = listen(*parse_listener(address))
         self.port: int = self._listener.getsockname()[1]
         self._admin_endpoint = admin_endpoint
         self._is_alive = is_alive

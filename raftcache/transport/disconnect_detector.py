@@ -12,6 +12,8 @@ from typing import Final
 
 import zmq
 
+from raftcache.common.network.addresses import split_address
+
 from .peer_connection import PeerConnection
 from .poller import Poller, Source
 
@@ -95,8 +97,7 @@ class DisconnectWatch:
         except OSError:
             return False  # No file descriptor is left, which proves nothing.
         probe.setblocking(False)
-        host, _, port = self._connections[peer].endpoint.removeprefix("tcp://").rpartition(":")
-        code = probe.connect_ex((host, int(port)))
+        code = probe.connect_ex(split_address(self._connections[peer].endpoint))
         if code == errno.EINPROGRESS:
             self._probes[peer] = probe
             self.sources.add(probe.fileno())

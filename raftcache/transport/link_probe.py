@@ -15,6 +15,7 @@ import socket
 from contextlib import suppress
 from typing import Final
 
+from raftcache.common.network.addresses import split_address
 from raftcache.common.system.tcp_keepalive import reset_on_close
 from raftcache.common.system.tcp_state import round_trip_ms
 
@@ -86,11 +87,11 @@ class LinkProbe:
 
     def _begin(self, address: str) -> None:
         self._began_ms, self.is_wanted = self._now_ms, False
-        host, _, port = address.removeprefix("tcp://").rpartition(":")
+        host, port = split_address(address)
         self._socket = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         self._socket.setblocking(False)
         with suppress(BlockingIOError):
-            self._socket.connect((host.strip("[]"), int(port)))
+            self._socket.connect((host, port))
 
     def _finish(self, probe: socket.socket, address: str) -> None:
         """Use the result of the probe, if it has one.

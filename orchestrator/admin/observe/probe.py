@@ -17,6 +17,7 @@ import zmq
 
 from raftcache.client.connections.shared.connector import Connector
 from raftcache.common.formats.key_files import ClientKeys, encrypt
+from raftcache.common.network.addresses import split_address
 from raftcache.common.system.tcp_keepalive import SILENCE_SECONDS, limit_silence
 from raftcache.protocol.fault_rules import PROBE
 
@@ -207,8 +208,7 @@ def are_near(endpoints: Iterable[str]) -> bool:
 
 
 def _connect_once(endpoint: str) -> None:
-    host, _, port = endpoint.removeprefix("tcp://").rpartition(":")
-    socket.create_connection((host.strip("[]"), int(port)), timeout=NEAR_SECONDS).close()
+    socket.create_connection(split_address(endpoint), timeout=NEAR_SECONDS).close()
 
 
 def _send(to: "zmq.Socket[bytes]", body: bytes) -> bool:

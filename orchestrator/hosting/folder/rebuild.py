@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from raftcache.common.network.addresses import split_address
 from raftcache.common.system.port_users import listening_ports
 from raftcache.common.system.process_details import arguments_of
 from raftcache.settings import SLOW_MOTION_FILE
@@ -19,7 +20,7 @@ from raftcache.status import Status
 
 from ...admin.cluster import NodeRecord
 from ...admin.observe.probe import Prober
-from ..config.spec import GATEWAY, PORT_BAND
+from ..config.spec import GATEWAY
 from ..processes.process import processes_of_run
 from ..processes.runs import Run, run_in
 from .paths import Paths
@@ -141,18 +142,17 @@ def _from_identities(paths: Paths) -> Fields | None:
 
 
 def _record(name: str, incarnation: int, client: str, peer: str, role: str = "voter") -> NodeRecord:
-    host, _, port = client.rpartition(":")
-    events = f"{host}:{int(port) + 2 * PORT_BAND}"
+    events = split_address(client).events
     return NodeRecord(name, incarnation, client, peer, events, voter=role == "voter")
 
 
 def _first_port(nodes: list[NodeRecord]) -> tuple[str, int, int]:
     """Return the host, client port and number of the first node whose name has a number."""
     for node in nodes:
-        host, _, port = node.client.removeprefix("tcp://").rpartition(":")
+        host, port = split_address(node.client)
         if number := _NODE_NAME.fullmatch(node.name):
-            return host, int(port), int(number[1])
-    return host, int(port), 1
+            return host, port, int(number[1])
+    return host, port, 1
 
 
 def _gateway(paths: Paths) -> Fields:

@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from raftcache.common.network.addresses import split_address
 from raftcache.common.system.process_state import Process, is_alive
 from raftcache.common.text.program import PROGRAM
 
@@ -116,7 +117,7 @@ class ClusterState(ClusterInfo, kw_only=True):
     def ports(self) -> list[tuple[str, str, int]]:
         """Return every port of the cluster as (node or gateway, purpose, port)."""
         nodes = [
-            (record.name, what, int(endpoint.rpartition(":")[2]))
+            (record.name, what, split_address(endpoint).port)
             for record in self.nodes
             for what, endpoint in (
                 ("clients", record.client),
@@ -126,7 +127,7 @@ class ClusterState(ClusterInfo, kw_only=True):
         ]
         served = {"HTTP": self.gateway, "Redis": self.redis}
         return nodes + [
-            (GATEWAY, what, int(address.rpartition(":")[2]))
+            (GATEWAY, what, split_address(address).port)
             for what, address in served.items()
             if address
         ]
@@ -140,19 +141,19 @@ class ClusterState(ClusterInfo, kw_only=True):
     def redis_url(self) -> str:
         """The URL for clients of Redis; empty if there is no such gateway."""
         if self.redis and self.gateway_name:
-            return f"rediss://{self.gateway_name}:{self.redis.rpartition(':')[2]}"
+            return f"rediss://{self.gateway_name}:{split_address(self.redis).port}"
         return f"redis://{self._reachable(self.redis)}" if self.redis else ""
 
     @property
     def gateway_url(self) -> str:
         """The URL of the gateway; empty if there is none."""
         if self.gateway and self.gateway_name:
-            return f"https://{self.gateway_name}:{self.gateway.rpartition(':')[2]}"
+            return f"https://{self.gateway_name}:{split_address(self.gateway).port}"
         return f"http://{self._reachable(self.gateway)}" if self.gateway else ""
 
     def _reachable(self, address: str) -> str:
         """Return the address at which clients on this host reach a listener."""
-        host, _, port = address.rpartition(":")
+        host, port = split_address(address)
         return f"{self.host}:{port}" if host == "0.0.0.0" else address  # noqa: S104 - not bound
 
 

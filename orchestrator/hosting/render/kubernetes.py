@@ -3,6 +3,7 @@
 from copy import deepcopy
 from typing import Any
 
+from raftcache.common.network.addresses import EVENTS_OFFSET
 from raftcache.gateway.settings import PLANNED_STOP_SECONDS
 
 from ..config.spec import Spec
@@ -21,7 +22,6 @@ from .yaml_files import Document, write_documents
 FILE = "raftcache.yaml"
 USER_ID = 10_001
 """The user in docs/deployment/Dockerfile."""
-_EVENTS_OFFSET = 200
 _PRE_STOP_SECONDS = 10
 """How long a gateway goes on listening while all hosts learn that its Service has dropped it."""
 _START_SECONDS = 300
@@ -97,7 +97,7 @@ def _nodes_service(name: str, spec: Spec) -> dict[str, Any]:
     ports = {
         "clients": port,
         "nodes": port + 100,
-        "events": port + _EVENTS_OFFSET,
+        "events": port + EVENTS_OFFSET,
         "probes": probes_port(spec),
     }
     headless = {"clusterIP": "None", "publishNotReadyAddresses": True}
@@ -106,7 +106,7 @@ def _nodes_service(name: str, spec: Spec) -> dict[str, Any]:
 
 def _client_service(name: str, spec: Spec) -> dict[str, Any]:
     port = client_port(spec)
-    ports = {"clients": port, "events": port + _EVENTS_OFFSET}
+    ports = {"clients": port, "events": port + EVENTS_OFFSET}
     return _service(name, name, ports, selector=_labels(name))
 
 

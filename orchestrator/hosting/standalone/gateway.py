@@ -11,7 +11,7 @@ from typing import Any, Final
 from raftcache.common.formats.key_files import is_loopback
 from raftcache.common.process.environment import read_variable
 from raftcache.errors import RaftCacheError
-from raftcache.gateway.http.listener import split_address
+from raftcache.gateway.http.listener import parse_listener
 from raftcache.gateway.settings import SETTINGS_FORMAT, Address, NodeRoutes, Settings, Tls
 
 from ...admin.addresses import parse_endpoints
@@ -82,9 +82,9 @@ def read_gateway_settings(
             hint="raftcache gateway --endpoints n1.example,n2.example,n3.example",
         )
     try:
-        host, port = split_address(values["listen"] or LISTEN)
+        host, port = parse_listener(values["listen"] or LISTEN)
         redis, advertised = (
-            Address(*split_address(values[flag])) if values[flag] else None
+            Address(*parse_listener(values[flag])) if values[flag] else None
             for flag in ("redis", "redis-advertise")
         )
         value_bytes = _setting("limits.value", "limits-value", values)

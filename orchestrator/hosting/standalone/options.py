@@ -13,9 +13,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from raftcache.gateway.http.listener import ListenError, split_address
+from raftcache.common.network.addresses import Address
+from raftcache.gateway.http.listener import ListenError, parse_listener
 
-from ...admin.addresses import PORT, Address, is_ip_address, parse_address, parse_listen_address
+from ...admin.addresses import PORT, is_ip_address, parse_address, parse_listen_address
 from ...errors import BadConfiguration, UsageError
 from ..config.cluster_file import checked_spec
 from ..config.spec import NODES_MAX, Spec
@@ -79,7 +80,7 @@ def _addresses(value: Scalar) -> tuple[Address, ...]:
 
 def _http_address(value: Scalar) -> str:
     try:
-        split_address(value.text)
+        parse_listener(value.text)
     except ListenError as error:
         raise ValueError(str(error)) from error
     return value.text

@@ -11,6 +11,7 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar, get_args
 
 import msgspec
 
+from raftcache.common.network.addresses import split_address
 from raftcache.errors import TooLarge
 from raftcache.limits import BATCH_OPS_MAX, RANGE_LIMIT_DEFAULT
 from raftcache.operations import WRITE_OPS
@@ -28,7 +29,7 @@ Results: TypeAlias = list[Outcome]
 
 PAGE_LIMIT: Final = RANGE_LIMIT_DEFAULT
 OPERATIONS_MAX: Final = BATCH_OPS_MAX
-_TCP_ENDPOINT: Final = re.compile(r"tcp://[^\s:/]+:(\d{1,5})|tcp://\[[^\s/]+\]:(\d{1,5})")
+_TCP_ENDPOINT: Final = re.compile(r"tcp://([^\s:/]+|\[[^\s/]+\]):\d{1,5}")
 CLIENT_PORT_ADVICE: Final = (
     "use the client endpoint of a node, such as tcp://127.0.0.1:7401; `status` of the command line"
     " shows them"
@@ -302,8 +303,7 @@ def _parse_endpoint(text: str) -> str:
         )
     if endpoint.startswith(("redis://", "rediss://")):  # It may have a password.
         raise ValueError(f"this is not an endpoint, but a Redis address: {CLIENT_PORT_ADVICE}")
-    match = _TCP_ENDPOINT.fullmatch(endpoint)
-    if match is None or not 1 <= int(match[1] or match[2]) <= _PORT_MAX:
+    if not (_TCP_ENDPOINT.fullmatch(endpoint) and 1 <= split_address(endpoint).port <= _PORT_MAX):
         raise ValueError(
             f"{endpoint!r} is not an endpoint: write it with host and port, such as"
             " tcp://127.0.0.1:7401"

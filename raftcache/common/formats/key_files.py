@@ -21,6 +21,7 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 import msgspec
 import zmq
 
+from raftcache.common.network.addresses import split_address
 from raftcache.common.system.host import HAS_FILE_MODES
 from raftcache.errors import KeyFileError
 
@@ -155,8 +156,7 @@ def require_keys(endpoints: Iterable[str], folder: str) -> None:
 
 def is_local(endpoint: str) -> bool:
     """Return whether only processes of this host can connect to an endpoint."""
-    scheme, _, address = endpoint.partition("://")
-    return scheme != "tcp" or is_loopback(address.rpartition(":")[0].strip("[]"))
+    return not endpoint.startswith("tcp://") or is_loopback(split_address(endpoint).host)
 
 
 def is_loopback(host: str) -> bool:

@@ -12,6 +12,8 @@ from functools import partial
 from threading import Thread
 from typing import Any, Final
 
+from .addresses import split_address
+
 REFRESH_SECONDS: Final = 1.0
 """The minimum interval between lookups of the same host name."""
 
@@ -50,7 +52,7 @@ class Resolver:
         if _is_address(host):
             return endpoint
         address = self._addresses.get(host)
-        return None if address is None else f"tcp://{address}:{endpoint.rpartition(':')[2]}"
+        return None if address is None else f"tcp://{address}:{split_address(endpoint).port}"
 
     def is_pending(self, endpoint: str) -> bool:
         """Return whether the host of an endpoint is being looked up."""
@@ -94,8 +96,7 @@ class Resolver:
 
 def _host_of(endpoint: str) -> str:
     """Return the host of a TCP endpoint, or an empty string for other transports."""
-    scheme, _, address = endpoint.partition("://")
-    return address.rpartition(":")[0].strip("[]") if scheme == "tcp" else ""
+    return split_address(endpoint).host if endpoint.startswith("tcp://") else ""
 
 
 def _is_address(host: str) -> bool:

@@ -5,6 +5,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import msgspec
 
+from raftcache.common.network.addresses import split_address
 from raftcache.common.system.lua_package import NO_LUA, has_lua
 from raftcache.common.system.process_state import sample
 from raftcache.common.system.resources import hard_file_limit
@@ -194,8 +195,8 @@ def _observe_ports(paths: Paths, spec: Spec, seen: Observed, state: ClusterState
         seen.suggested_base_port = free_base_port(paths, spec, len(grown.nodes))
         return
     for setting, address in (("gateway.http", state.gateway), ("gateway.redis", state.redis)):
-        host, _, text = address.rpartition(":")
-        if host in {"", state.host} or is_free(host, port := int(text)):
+        host, port = split_address(address)
+        if host in {"", state.host} or is_free(host, port):
             continue
         is_own = port in held or (frees_own_ports and not is_used_by_others(port, paths.run))
         if not (is_own and is_free(host, 0)):  # Port 0 tells whether this host has the address.

@@ -5,6 +5,7 @@ from contextlib import suppress
 from io import BufferedReader
 from typing import Any, Final, NoReturn, TypeAlias
 
+from raftcache.common.network.addresses import split_address
 from raftcache.errors import OutcomeUnknown, OverQuota, RequestError, Unreachable
 
 from ....admin.data.redis_copy.resp import encode_commands, read_replies
@@ -18,8 +19,7 @@ class RedisConnection:
     """Sends commands in RESP2, and connects again after an error."""
 
     def __init__(self, address: str, timeout: float, database: int = 0, password: str = "") -> None:
-        host, _, port = address.rpartition(":")
-        self._address = (host, int(port))
+        self._address = split_address(address)
         self._timeout = timeout
         self._database = database
         self._password = password

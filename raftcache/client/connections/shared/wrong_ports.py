@@ -5,6 +5,7 @@ from typing import Final
 
 from raftcache.client.requests.clock import now_ms
 from raftcache.client.requests.specs import CLIENT_PORT_ADVICE
+from raftcache.common.network.addresses import split_address
 
 from .threads import original, start
 
@@ -63,13 +64,13 @@ def _exchange(address: str, request: bytes, size: int) -> bytes | None:
 
     Return None if the other side has neither answered nor closed the connection in time.
     """
-    host, _, port = address.removeprefix("tcp://").rpartition(":")
+    host, port = split_address(address)
     family = original("socket", "AF_INET6" if ":" in host else "AF_INET")
     answer = b""
     try:
         with original("socket", "socket")(family) as connection:
             connection.settimeout(_ANSWER_S)
-            connection.connect((host.strip("[]"), int(port)))
+            connection.connect((host, port))
             connection.sendall(request)
             while len(answer) < size and (received := connection.recv(size - len(answer))):
                 answer += received

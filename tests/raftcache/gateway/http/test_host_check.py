@@ -3,7 +3,7 @@
 import pytest
 
 from raftcache.gateway.http.host_check import Access
-from raftcache.gateway.http.listener import split_address
+from raftcache.gateway.http.listener import parse_listener
 from raftcache.gateway.http.responses import HttpError
 from raftcache.gateway.settings import is_loopback
 from tests.support.gateway import gateway_with_store
@@ -137,6 +137,6 @@ def test_a_page_may_use_another_name_of_the_same_gateway_but_every_origin_counts
     ],
 )
 def test_only_loopback_addresses_count_as_local(address, *, is_local):
-    host, port = split_address(f"{address}:65535")
+    host, port = parse_listener(f"{address}:65535")
 
     assert (host, port, is_loopback(host)) == (address.strip("[]"), 65_535, is_local)
