@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from raftcache.common.upgrades import OLDEST_NODE_RELEASE
 from tests.released.releases import RELEASES
 from tests.support.paths import MACHINE_TRACES, ROOT
 
@@ -203,8 +204,9 @@ def shipped_sources() -> Iterator[tuple[str, str]]:
             yield name, path.read_text()
 
 
-def test_every_mark_of_compatibility_names_a_release() -> None:
-    names = set(RELEASES)
+def test_every_mark_of_compatibility_names_a_supported_release() -> None:
+    """A rolling restart never replaces supervisord, so that may be of any release."""
+    supported = RELEASES[RELEASES.index(OLDEST_NODE_RELEASE) :]
     lines = [
         (name, line.strip())
         for name, source in shipped_sources()
@@ -215,7 +217,8 @@ def test_every_mark_of_compatibility_names_a_release() -> None:
     wrong = [
         f"{name}: {line}"
         for name, line in lines
-        if not (mark := MARK.search(line)) or mark[1] not in names
+        if not (mark := MARK.search(line))
+        or mark[1] not in (RELEASES if "its supervisord" in line else supported)
     ]
 
     assert lines
