@@ -29,7 +29,7 @@ from raftcache.metrics import BOUNDS_SECONDS, CommandCounts, Durations, counter_
 from raftcache.monitoring.health.observations import alarms_of, observation_of, unheard_by
 from raftcache.monitoring.health.verdict import assess_replies
 from raftcache.monitoring.health.writes import storage_fault
-from raftcache.monitoring.inspection.queue_table import has_runnable_jobs, printable_name
+from raftcache.monitoring.inspection.queue_table import printable_name
 from raftcache.operations import WRITE_OPS
 from raftcache.status import CollectionLength, Status
 
@@ -412,7 +412,7 @@ def _named_backlogs(longest: Sequence[CollectionLength]) -> Iterable[Metric]:
         length.add_metric(labels, item.length)
         if item.waiting_workers is not None:
             workers.add_metric(labels, item.waiting_workers)
-    queues = [item for item in longest if has_runnable_jobs(item)]
+    queues = [item for item in longest if item.needs_workers]
     queues.sort(key=lambda item: item.unserved_ms or 0, reverse=True)
     for labels, item in _by_labels(queues).items():
         if item.unserved_ms is not None:

@@ -65,11 +65,6 @@ def problems_in(rows: Sequence[QueueRow]) -> list[str]:
     return problems
 
 
-def has_runnable_jobs(item: CollectionLength) -> bool:
-    """Return whether a key needs workers."""
-    return bool(item.needs_workers)
-
-
 def printable_name(name: bytes, bytes_max: int) -> str:
     """Return the start of a name as one line of text without control characters."""
     text = name[:bytes_max].decode(errors="backslashreplace")
@@ -130,7 +125,7 @@ def _collection_row(item: CollectionLength) -> QueueRow:
         name=item.key,
         database=item.database,
         waiting=item.length,
-        needs_workers=not item.length or has_runnable_jobs(item),
+        needs_workers=not item.length or bool(item.needs_workers),
         workers=item.waiting_workers,
     )
 
