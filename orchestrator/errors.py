@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import ClassVar
 
 from raftcache.common.system.cluster_support import ADVICE_FOR_WINDOWS
-from raftcache.common.text.outcomes import without_no_effect_claim
+from raftcache.errors import of_last_step, with_outcome
 
 EXIT_OK = 0
 EXIT_CHECK_FAILED = 1
@@ -28,14 +28,27 @@ class OrchestratorError(Exception):
     code: ClassVar[str] = "error"
     exit_code: ClassVar[int] = EXIT_CHECK_FAILED
 
-    def __init__(self, message: str, *, hint: str = "") -> None:
+    def __init__(self, message: str, *, hint: str = "", nothing_was: str = "") -> None:
         super().__init__(message)
-        self.message = message
+        self.reason = message
+        """The message without the sentence about the effect. Callers may extend it."""
         self.hint = hint
+        self.nothing_was = nothing_was
+        """A word such as "done" or "saved", if it is certain that the operation had no effect."""
+
+    @property
+    def message(self) -> str:
+        """What has failed, and whether that had an effect."""
+        applied = "no" if self.nothing_was else ""
+        return with_outcome(self.reason, applied, f"nothing was {self.nothing_was}")
 
     def __str__(self) -> str:
-        """Return the message, which callers may have extended."""
+        """Return the message."""
         return self.message
+
+    def follow(self, changes: str = "") -> None:
+        """Stop denying the effect of earlier steps, and begin the message with ``changes``."""
+        self.reason, self.nothing_was = changes + of_last_step(self.reason), ""
 
 
 class CheckFailed(OrchestratorError):  # noqa: N818 - named for the fact
@@ -153,5 +166,5 @@ def reporting_changes(describe: Callable[[], str]) -> Iterator[None]:
         yield
     except OrchestratorError as error:
         if changes := describe():
-            error.message = f"{changes}, but then: {without_no_effect_claim(error.message)}"
+            error.follow(f"{changes}, but then: ")
         raise

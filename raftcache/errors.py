@@ -44,6 +44,32 @@ Errors of requests are divided first by whether the operation may have taken eff
 from functools import partial
 from typing import Any, ClassVar, Final
 
+_OUTCOMES: Final = {
+    "no": "nothing was changed",
+    "unknown": "the write may have been done: read before you write again",
+}
+_TOLD: Final = {"no": ("nothing was",), "unknown": ("may or may not", "may have been done")}
+"""The words of a node's message that already tells the outcome. The store's messages are part of
+the replicated state, so they can't be changed."""
+_ONE_STEP: Final = " (this concerns only the last step)"
+
+
+def with_outcome(reason: str, applied: str, sentence: str = "") -> str:
+    """Return the message of an error that tells once whether its operation has had an effect.
+
+    ``sentence`` replaces the usual words for ``applied``. Nothing is added unless that is "no" or
+    "unknown".
+    """
+    if applied not in _OUTCOMES or any(words in reason for words in _TOLD[applied]):
+        return reason
+    separator = "\n" if "\n" in reason else "; "
+    return f"{reason}{separator}{sentence or _OUTCOMES[applied]}"
+
+
+def of_last_step(reason: str) -> str:
+    """Return why a step has failed, so that a node's words can't deny the earlier steps."""
+    return reason + _ONE_STEP if "nothing was" in reason and _ONE_STEP not in reason else reason
+
 
 class RaftCacheError(Exception):
     """The base class of all Raft Cache errors."""
@@ -64,8 +90,12 @@ class RequestError(RaftCacheError):
     def __init__(
         self, message: str, *, applied: str = "unknown", node: str | None = None, **extra: Any
     ) -> None:
-        super().__init__(message)
-        self.message = message
+        self.reason = message
+        """The message without the sentence about ``applied``, for printers with their own words."""
+        self.is_write: bool = extra.pop("is_write", False)
+        """Whether the reader would wonder about the effect, so that the message tells it."""
+        self.message = with_outcome(message, applied) if self.is_write else message
+        super().__init__(self.message)
         self.applied = applied
         self.node = node
         self.extra: dict[str, Any] = extra

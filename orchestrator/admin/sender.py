@@ -188,4 +188,4 @@ def leader_name(reply: maps.Result) -> str | None:
 
 def reason_of(error: RequestError) -> str:
     """Return the message of a node's error, without its code."""
-    return error.message.removeprefix(f"{error.code}: ")
+    return error.reason.removeprefix(f"{error.code}: ")

@@ -53,6 +53,7 @@ def _read_fence() -> Fence:
 
 def _no_fence(wanted: str) -> UsageError:
     return UsageError(
-        f"--fence needs {wanted}; nothing was written",
+        f"--fence needs {wanted}",
+        nothing_was="written",
         hint=f"{PROGRAM} lock NAME -- CMD   sets it for CMD",
     )

@@ -57,5 +57,5 @@ def _restore(
     try:
         restore_snapshot(temporary.cluster.paths, path, notify=notes.say)
     except BadConfiguration as error:
-        message = error.message.replace(str(path), describe_input(name))
-        raise UsageError(message, hint="nothing was imported") from error
+        message = error.reason.replace(str(path), describe_input(name))
+        raise UsageError(message, nothing_was="imported") from error

@@ -111,13 +111,14 @@ def input_path(name: str, notes: ProgressNotes) -> Iterator[Path]:
             _copy(name, _open(name, stack), copy.fileno(), notes)
         if not path.stat().st_size:
             raise UsageError(
-                f"nothing was done: {describe_input(name)} is empty",
+                f"{describe_input(name)} is empty",
+                nothing_was="done",
                 hint="`docker exec` and `kubectl exec` pass their input on only with -i",
             )
         try:
             yield path
         except OrchestratorError as error:
-            error.message = error.message.replace(str(path), describe_input(name))
+            error.reason = error.reason.replace(str(path), describe_input(name))
             raise
 
 

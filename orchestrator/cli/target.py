@@ -81,7 +81,7 @@ def explain_missing_file(error: OrchestratorError, verb: str) -> None:
         )
     elif read_variable(ENDPOINTS_VARIABLE).strip():
         reason, hint = _local_only(verb, ENDPOINTS_VARIABLE)
-        error.message = f"{reason}, and {error.message}"
+        error.reason = f"{reason}, and {error.reason}"
         error.hint = hint
 
 

@@ -66,7 +66,8 @@ def require_disposable(
     for folder in folders:
         if only_of and not _has_only_data_of(folder, only_of):
             raise BadConfiguration(
-                f"nothing was deleted: {folder} has data that may be of another cluster",
+                f"{folder} has data that may be of another cluster",
+                nothing_was="deleted",
                 hint="move that folder away to keep it, or add --wipe to delete it",
             )
 
@@ -80,7 +81,8 @@ def require_visible(paths: Paths, run_id: str) -> None:
         if processes_of_run(run_id) or not (used := next(locked_folders, None)):
             return
     raise HiddenRun(
-        f"nothing was done: {used} is in use by a process that can't be identified from here",
+        f"{used} is in use by a process that can't be identified from here",
+        nothing_was="done",
         hint="run the command as the user, in the container and in the folder of that cluster",
     )
 
@@ -129,7 +131,8 @@ def _require_unshared(paths: Paths, folders: Sequence[Path], original: Paths) ->
         disk = os.path.realpath(link)
         if disk == os.path.realpath(original.state / link.relative_to(paths.state)):
             raise BadConfiguration(
-                f"nothing was deleted: {disk} also has the data of the cluster in {original.state}",
+                f"{disk} also has the data of the cluster in {original.state}",
+                nothing_was="deleted",
                 hint=f"rm {shell_word(from_here(link))}   removes only the link of this copy",
             )
 

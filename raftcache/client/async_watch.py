@@ -121,8 +121,8 @@ class AsyncWatch(WatchBase[V]):
         while self._cursor.next_rev is None and not self._closed:
             if (seconds := left_s(deadline_ms)) == 0:
                 raise Unreachable(
-                    f"nothing was sent, because {self!r} has not started, and could have missed a"
-                    f" change: {cause or 'no node answered by the deadline'}"
+                    f"the call was not sent, because {self!r} has not started, and could have"
+                    f" missed a change: {cause or 'no node answered by the deadline'}"
                 )
             start = self._starting(seconds * 1_000)
             # The task may end at the same deadline, with a more precise error.

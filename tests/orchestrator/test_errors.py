@@ -1,25 +1,34 @@
-"""Errors that follow a change."""
+"""What errors say about the effect of their operation, also after earlier changes."""
+
+import copy
 
 import pytest
 
 from orchestrator.errors import NoQuorum, reporting_changes
-from raftcache.common.text.outcomes import without_no_effect_claim
+
+OF_THE_STORE = "too large: nothing was changed; send it in parts"
 
 
 @pytest.mark.parametrize(
-    ("message", "rest"),
+    ("reason", "nothing_was", "alone", "after_a_change"),
     [
-        ("no quorum; nothing was done", "no quorum"),
-        ("nothing was done: n1 is the only node", "n1 is the only node"),
-        ("nothing was written, because no session is open", "no session is open"),
-        ("too large: nothing was changed; send fewer", "too large; send fewer"),
-        ("the key is lost, and nothing was changed", "the key is lost"),
-        ("n1 is still the leader, and nothing has changed", "n1 is still the leader"),
+        ("no quorum", "", "no quorum", "no quorum"),
+        ("no quorum", "done", "no quorum; nothing was done", "no quorum"),
+        ("down:\n  n1", "saved", "down:\n  n1\nnothing was saved", "down:\n  n1"),
+        (OF_THE_STORE, "done", OF_THE_STORE, f"{OF_THE_STORE} (this concerns only the last step)"),
     ],
 )
-def test_an_error_after_a_change_does_not_deny_it(message, rest):
-    assert without_no_effect_claim(message) == rest
-    for changes, expected in (("", message), ("replaced n2", f"replaced n2, but then: {rest}")):
+def test_an_error_after_a_change_does_not_deny_it(reason, nothing_was, alone, after_a_change):
+    for changes, expected in (("", alone), ("added n4", f"added n4, but then: {after_a_change}")):
         with pytest.raises(NoQuorum) as caught, reporting_changes(changes.strip):
-            raise NoQuorum(message)
-        assert str(caught.value) == expected
+            raise NoQuorum(reason, nothing_was=nothing_was)
+        copied = copy.copy(caught.value)
+        assert str(caught.value) == caught.value.message == str(copied) == expected
+
+
+def test_nested_operations_say_once_which_step_a_node_means():
+    error = NoQuorum(OF_THE_STORE)
+    error.follow()
+    error.follow("the import has stopped: ")
+
+    assert str(error).count("only the last step") == 1

@@ -47,5 +47,7 @@ def guard_jobs(
         f"written in a database with jobs, such as {shorten(first)!r}"
     )
     if not force:
-        raise CheckFailed(f"nothing was imported: the input would replace {keys}", hint=FORCE_HINT)
+        raise CheckFailed(
+            f"the input would replace {keys}", hint=FORCE_HINT, nothing_was="imported"
+        )
     return [f"--force would replace {keys}, and destroy the jobs in them"]

@@ -99,7 +99,9 @@ class Operation(ABC):
         view = self.view
         leader, _ = leader_and_term(view)
         if view.node(leader).status is None:
-            raise TryAgain(f"{leader} leads, but can't be reached from this host; nothing was done")
+            raise TryAgain(
+                f"{leader} leads, but can't be reached from this host", nothing_was="done"
+            )
         if view.size == 1:
             raise UsageError("there is no other node that could lead", hint=f"{PROGRAM} add")
         target = choose_target(view, view.select(self.state, texts) if texts else [])

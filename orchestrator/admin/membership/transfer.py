@@ -76,7 +76,8 @@ def choose_target(view: ClusterView, names: list[str]) -> str | None:
         for name in names
     )
     error = UsageError(
-        f"only a voter that has caught up can lead: {why}; nothing was done",
+        f"only a voter that has caught up can lead: {why}",
+        nothing_was="done",
         hint=f"{PROGRAM} wait --for caught-up",
     )
     raise view.add_faults_to(error)

@@ -266,7 +266,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
     def add_faults_to(self, error: OrchestratorError) -> OrchestratorError:
         """Name the injected faults in an error, unless it already advises `heal`; return it."""
         if f"{PROGRAM} heal" not in error.hint and (faults := self.describe_faults()):
-            error.message += f"\n{faults}"
+            error.reason += f"\n{faults}"
             error.hint = f"{PROGRAM} heal   ends these faults\n{error.hint}".rstrip()
         return error
 

@@ -105,7 +105,8 @@ class RemoteAccess:
         if view.leader is None and view.answering < view.quorum:
             raise NoQuorum(
                 f"no quorum: {view.answering} of {view.size} nodes answer, and {view.quorum} "
-                "must agree; nothing was done",
+                "must agree",
+                nothing_was="done",
                 hint=f"{PROGRAM} status   shows which nodes can't be reached",
             )
 

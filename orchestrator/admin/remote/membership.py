@@ -46,8 +46,8 @@ class RemoteOperation(Operation):
             TryAgain: the wait for a leader has failed.
         """
         if (view := self._without_leader) is not None:
-            message = f"there is no leader, so nothing was done: {view.assess().summary}"
-            raise TryAgain(message, hint=view.hint_without_leader)
+            message = f"there is no leader: {view.assess().summary}"
+            raise TryAgain(message, hint=view.hint_without_leader, nothing_was="done")
         requests = MembershipRequests(self.cluster, self.state, self._timeout)
         return ChangeExecutor(self.state, requests)
 

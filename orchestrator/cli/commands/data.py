@@ -197,7 +197,8 @@ def _value(call: CommandCall) -> bytes:
 def _stdin() -> bytes:
     if "stdin" in closed_streams:
         raise UsageError(
-            "`-` reads the value from standard input, which is closed; nothing was written",
+            "`-` reads the value from standard input, which is closed",
+            nothing_was="written",
             hint=f"{PROGRAM} set KEY - < FILE\n{PROGRAM} set KEY ''   writes an empty value",
         )
     return sys.stdin.buffer.read(STDIN_BYTES_MAX)

@@ -160,8 +160,9 @@ def _show_backlog(
 ) -> int:
     if action := call.options.action:
         raise CheckFailed(
-            f"nothing was {_DONE[action]}: `{action}` is only for work queues, and this is a key "
-            f"in the Redis database {rows[0].database}",
+            f"`{action}` is only for work queues, and this is a key in the Redis database "
+            f"{rows[0].database}",
+            nothing_was=_DONE[action],
             hint="use the tools of its job system, which also update the other keys of the jobs",
         )
     print_queue_table(call.console, rows)

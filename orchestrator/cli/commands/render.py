@@ -138,7 +138,8 @@ def write_files(folder: Path, files: dict[str, str], *, force: bool) -> list[Pat
         for path, text in paths.items():
             if not force and path.exists() and path.read_bytes() != text.encode():
                 raise BadConfiguration(
-                    f"{path} exists with different content; nothing was written",
+                    f"{path} exists with different content",
+                    nothing_was="written",
                     hint="--force replaces it",
                 )
         folder.mkdir(parents=True, exist_ok=True)

@@ -146,7 +146,8 @@ def _other_cluster(paths: Paths, file: Path, state: KnownCluster | None) -> Othe
         f" --file {shell_word(from_here(recorded))}" if recorded and recorded.is_file() else ""
     )
     error = OtherCluster(
-        f"nothing was done: {folder} {found}, and {named} {wanted}",
+        f"{folder} {found}, and {named} {wanted}",
+        nothing_was="done",
         hint=f"{PROGRAM_NAME} --file {shell_word(named)} --state {own} ...   "
         "for that file's cluster\n"
         f"{PROGRAM_NAME}{its_file} --state {shell_word(folder)} ...   for the cluster in {folder}",

@@ -40,4 +40,4 @@ def load_seed(source: Path, notes: ProgressNotes, *, keep_ttl: bool) -> tuple[Se
             seed = Seed(reader, keep_ttl=keep_ttl, on_progress=notes.share)
             return seed, contents_of(reader)
     except RaftCacheError as error:
-        raise BadConfiguration(f"nothing was restored or deleted: {error}") from error
+        raise BadConfiguration(str(error), nothing_was="restored or deleted") from error

@@ -199,7 +199,7 @@ def inject(paths: Paths, plan: LinkPlan, *, wait: bool = True, fault_id: str = "
         network = read_links(paths)
         view = network.view
         if len(network.unreached) == len(view.nodes):
-            raise TryAgain("no node answers; nothing was changed", hint=f"{PROGRAM} status")
+            raise TryAgain("no node answers", nothing_was="changed", hint=f"{PROGRAM} status")
         state.saw_leader(view.leader, view.term)
         change = change_rules(paths, lambda faults: faults.with_link_fault(fault))
         links = change.after.link_state()

@@ -84,7 +84,8 @@ def clear_folders(paths: Paths) -> RecoveryPlan:
     _require_movable(paths, plan)
     if _is_outdated(paths, work, plan):
         raise BadConfiguration(
-            "nothing was recovered, because the folders of the nodes have changed meanwhile",
+            "the folders of the nodes have changed meanwhile",
+            nothing_was="recovered",
             hint=f"{PROGRAM} up   starts the nodes with these folders",
         )
     for node in plan.old.nodes:

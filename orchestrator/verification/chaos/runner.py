@@ -74,7 +74,7 @@ def run_scenario(
         OrchestratorError: the run was ended early; all faults were undone.
     """
     if scenario.load.redis_jobs_bytes and not has_lua():
-        raise BadConfiguration("load.redis_jobs sends scripts; nothing was started", hint=NO_LUA)
+        raise BadConfiguration("load.redis_jobs sends scripts", nothing_was="started", hint=NO_LUA)
     folder = files.make_folder(runs, scenario.name)
     if file is not None:
         shutil.copyfile(file, folder / files.SCENARIO)

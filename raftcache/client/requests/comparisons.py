@@ -87,8 +87,8 @@ def _matching_revision(
         or wanted.if_mod_rev not in (None, mod_rev)
         or not is_same(requests.codec, stored, wanted.if_value)
     ):
-        message = "the key does not have the expected value: nothing was changed"
-        raise conflict or Conflict(message, mod_rev=mod_rev, value=stored)
+        message = "the key does not have the expected value"
+        raise conflict or Conflict(message, is_write=True, mod_rev=mod_rev, value=stored)
     return mod_rev
 
 
@@ -163,8 +163,8 @@ def txn(
         if result.succeeded:
             return TxnResult(broken is None, result.results)
     raise Conflict(
-        f"nothing was written: the keys in the conditions of the txn changed during each of"
-        f" {ATTEMPTS} attempts; try again"
+        f"the keys of the txn's conditions changed during each of {ATTEMPTS} attempts: try again",
+        is_write=True,
     )
 
 

@@ -51,7 +51,7 @@ def _inspect(fields: maps.NodeRequest, seconds: float) -> Steps[dict[str, Any]]:
         page: dict[str, Any] = yield Within(specs.ask("inspect", fields=fields), seconds)
         if page["store_rev"] >= revisions[0]:
             return page
-    raise Unreachable("only a node that is behind answers, so nothing was changed: try again later")
+    raise Unreachable("only a node that is behind answers: try again later", is_write=True)
 
 
 def _ask_older_node(seconds: float) -> Steps[set[int]]:

@@ -70,7 +70,8 @@ def value_too_large(bytes_max: int) -> HttpError:
     return HttpError(
         HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
         f"the value is too long: at most {bytes_max} bytes are accepted here (the setting"
-        " limits.value); nothing was changed",
+        " limits.value)",
+        applied="no",
         close=True,
     )
 
@@ -86,8 +87,9 @@ def _body_too_large(bytes_max: int) -> HttpError:
 def _unexpected_body(_bytes_max: int) -> HttpError:
     return HttpError(
         HTTPStatus.BAD_REQUEST,
-        "this route takes no body, and nothing was changed: send its parameters in the path or the"
-        " query. To store a body, use PUT /api/v1/key/{key}, and write a slash in the key as %2F",
+        "this route takes no body: send its parameters in the path or the query. To store a body,"
+        " use PUT /api/v1/key/{key}, and write a slash in the key as %2F",
+        applied="no",
     )
 
 

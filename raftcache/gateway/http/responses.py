@@ -12,13 +12,14 @@ import msgspec
 from aiohttp.web import Response
 
 from raftcache.client import DefiniteError, IndefiniteError, RequestError
+from raftcache.errors import with_outcome
 
 T = TypeVar("T")
 
 RETRY_AFTER_SECONDS = 1
 WRONG_VERSION = "a request line must end with HTTP/1.1"
 UNKNOWN_TRANSFER_CODING = "the only transfer coding here is chunked"
-_UNCHANGED = "nothing was changed"
+_IN_DOUBT = "the write may have taken effect: read the key before you write again"
 _COMMON = {"Server": "raftcache", "X-Content-Type-Options": "nosniff"}
 _FRESH = {"Cache-Control": "no-store"}
 
@@ -60,6 +61,7 @@ class HttpError(Exception):
     """An error response.
 
     ``close`` closes the connection after the response, so that the rest of the request is not read.
+    With ``applied``, the message also tells whether a write has had an effect.
     """
 
     def __init__(
@@ -69,10 +71,11 @@ class HttpError(Exception):
         *,
         headers: Mapping[str, str] | None = None,
         close: bool = False,
+        applied: str = "",
     ) -> None:
         super().__init__(message)
         self.status = status
-        self.message = message
+        self.message = with_outcome(message, applied, _IN_DOUBT if applied == "unknown" else "")
         self.headers = headers or {}
         self.close = close
 
@@ -83,14 +86,12 @@ def error_of(error: RequestError, *, is_read: bool) -> HttpError:
     A read changes nothing, so it can be repeated if its outcome is unknown.
     """
     if isinstance(error, IndefiniteError) and not is_read:
-        cause = error.message.partition(";")[0]  # What follows is advice for users of the library.
-        advice = "the write may have taken effect: read the key before you write again"
-        return HttpError(HTTPStatus.GATEWAY_TIMEOUT, f"{cause}; {advice}")
-    is_complete = is_read or error.message.endswith(_UNCHANGED)
-    message = error.message if is_complete else f"{error.message}; {_UNCHANGED}"
-    if type(error) is DefiniteError:  # a code that this version does not know
-        return HttpError(HTTPStatus.BAD_GATEWAY, message)
-    return HttpError(_STATUS.get(error.code, HTTPStatus.BAD_GATEWAY), message)
+        applied = "yes" if error.applied == "yes" else "unknown"
+        return HttpError(HTTPStatus.GATEWAY_TIMEOUT, error.reason, applied=applied)
+    # The class itself stands for a code that this version does not know.
+    code = "" if type(error) is DefiniteError else error.code
+    status = _STATUS.get(code, HTTPStatus.BAD_GATEWAY)
+    return HttpError(status, error.reason, applied="" if is_read else "no")
 
 
 async def result_of(requested: Awaitable[T], *, is_read: bool = False) -> T:

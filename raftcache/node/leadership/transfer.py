@@ -7,6 +7,7 @@ campaign: that message may be lost or late, so the outcome is unknown.
 """
 
 from raftcache.common.text.names import name_of
+from raftcache.errors import with_outcome
 from raftcache.node.context import NodeContext
 from raftcache.node.messages.pending import Pending
 from raftcache.node.messages.replies import UNKNOWN
@@ -45,7 +46,7 @@ class Transfers:
         if target is not None:
             objection = self._objection(target)
         if target is None or objection:
-            self._refuse(pending, f"{objection}: nothing has changed, try again later")
+            self._refuse(pending, f"{objection}: try again later")
             return
         node.raft.transfer_leadership(target)
         self._waiting = (pending, target, state.current_term)
@@ -91,7 +92,7 @@ class Transfers:
             message = f"{late} is still the leader, but {target} may yet start an election"
             node.replies.refuse(pending, "timeout", message, applied=UNKNOWN)
         else:
-            self._refuse(pending, f"{late} is still the leader, and nothing has changed")
+            self._refuse(pending, f"{late} is still the leader")
 
     def _objection(self, target: ServerId) -> str:
         """Return why this member can't take over now; empty if it can."""
@@ -112,4 +113,4 @@ class Transfers:
         return ""
 
     def _refuse(self, pending: Pending, message: str) -> None:
-        self._node.replies.refuse(pending, "conflict", message)
+        self._node.replies.refuse(pending, "conflict", with_outcome(message, "no"))

@@ -7,7 +7,7 @@ here.
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from raftcache.common.text.outcomes import WRITE_IN_DOUBT
+from raftcache.errors import with_outcome
 from raftcache.node.monitoring.histograms import FORWARDED, OK, NodeMetrics, Reply
 from raftcache.protocol.peer import Answer
 from raftcache.protocol.refusals import Refused
@@ -101,10 +101,8 @@ class ReplySender:
         A session can simply be opened again, because the unused one expires.
         """
         for pending in requests:
-            if pending.request.is_mutation and pending.request.op != "session_open":
-                message = why + WRITE_IN_DOUBT
-            else:
-                message = f"{why}: try again"
+            is_write = pending.request.is_mutation and pending.request.op != "session_open"
+            message = with_outcome(why, UNKNOWN) if is_write else f"{why}: try again"
             self.refuse(pending, "timeout", message, applied=UNKNOWN)
 
     def forwarded(self, pending: Pending, frame: bytes) -> None:

@@ -26,7 +26,7 @@ from tests.support.fake_node import FakeNode, Fields, Request, found, leader_at,
 
 from .scripted import FOREVER_SECONDS, GONE, client_of, nodes_of
 
-MAY_HAVE_HAPPENED = "as scripted (it may or may not have happened)"
+MAY_HAVE_HAPPENED = "as scripted; it may or may not have happened"
 
 
 def dies(node: FakeNode, _request: Request) -> None:
@@ -182,8 +182,8 @@ def test_a_follower_gets_the_whole_timeout_for_a_write(stack: ExitStack) -> None
     [
         (refusal("timeout", "unknown"), OutcomeUnknown, MAY_HAVE_HAPPENED),
         (refusal("internal", "unknown"), OutcomeUnknown, MAY_HAVE_HAPPENED),
-        (refusal("conflict"), CheckFailed, "nothing was done: there is no such key"),
-        (refusal("conflict", mod_rev=7), CheckFailed, "nothing was done: the key is at revision 7"),
+        (refusal("conflict"), CheckFailed, "there is no such key; nothing was done"),
+        (refusal("conflict", mod_rev=7), CheckFailed, "the key is at revision 7; nothing was done"),
         (refusal("wrong_type"), CheckFailed, "as scripted"),
         (refusal("out_of_range"), CheckFailed, "as scripted"),
         (refusal("bad_request"), UsageError, "as scripted"),

@@ -307,7 +307,7 @@ def test_a_command_for_other_hosts_waits_once_and_then_sends_nothing(
         state=slow.load(), members=SimpleNamespace(members=members)
     )
 
-    with pytest.raises(TryAgain, match="there is no leader, so nothing was done"):
+    with pytest.raises(TryAgain, match=r"there is no leader: .*; nothing was done"):
         RemoteOperation(slow, lambda _: None).remove(["n3"])
     assert slow.now == waited
 

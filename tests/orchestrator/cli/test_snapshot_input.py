@@ -106,7 +106,7 @@ def test_a_compressed_backup_is_not_called_damaged(shell, send, module, program,
     message = shell.document(*command.split(), "-", code=code)["message"]
 
     assert "standard input" in message
-    assert message.endswith(f"is compressed: unpack it first, with {program}")
+    assert f"is compressed: unpack it first, with {program}; nothing was" in message
 
 
 @pytest.mark.parametrize("by_path", [False, True])

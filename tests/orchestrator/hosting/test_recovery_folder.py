@@ -178,6 +178,6 @@ def test_the_space_is_checked_before_the_question(paths, monkeypatch):
 
     assert not missing_space(paths, state, spec, 10)
     assert missing_space(paths, state, spec, 11)
-    with pytest.raises(CheckFailed, match="nothing was done: the recovery needs"):
+    with pytest.raises(CheckFailed, match=r"the recovery needs .*; nothing was done"):
         run(paths, pytest.fail)
     assert set(paths.nodes.rglob("*")) == before

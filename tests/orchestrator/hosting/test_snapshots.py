@@ -208,7 +208,7 @@ def test_a_cluster_in_memory_is_not_deleted_for_a_restore_that_it_cannot_take(pa
     cluster_id = cluster_of(paths)
     paths.file.write_text("storage: {durability: memory}\n")
 
-    with pytest.raises(BadConfiguration, match="nothing was restored or deleted: durability"):
+    with pytest.raises(BadConfiguration, match=r"durability .*; nothing was restored or deleted"):
         restore_snapshot(paths, saved, wipe=True)
 
     assert load(paths).cluster_id == cluster_id

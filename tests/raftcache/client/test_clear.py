@@ -145,5 +145,7 @@ def test_error_says_whether_keys_were_deleted(client, node):
         client.clear()
     refused = refusal("forbidden") | {"message": "not allowed: nothing was changed"}
     node.before = lambda request: "after" in request and refused
-    with pytest.raises(OutcomeUnknown, match=r"4 keys were deleted.*not allowed$"):
+    with pytest.raises(
+        OutcomeUnknown, match=r"4 keys were deleted.*not allowed.*only the last step"
+    ):
         client.clear()

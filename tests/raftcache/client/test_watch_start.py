@@ -71,7 +71,7 @@ def test_a_write_is_not_sent_if_the_watch_cannot_start_in_time(client, store):
     store.refuse = lambda request: refusal("no_leader") if is_start(request) else None
     watch = client.watch("k")
 
-    with pytest.raises(Unreachable, match=r"nothing was sent, because <AsyncWatch .* not started"):
+    with pytest.raises(Unreachable, match=r"was not sent, because <AsyncWatch .* not started"):
         client.set("k", "v", timeout=0.05)
     assert client.status()["ok"]
     assert store.values == {}

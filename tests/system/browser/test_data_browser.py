@@ -234,6 +234,22 @@ def test_folders_are_listed_searched_and_deleted_after_a_question(page, cache):
     assert list(cache.keys()) == [b"users"]
 
 
+def test_an_interrupted_deletion_says_which_request_has_changed_nothing(page, cache):
+    cache.set_many({f"user/{number:04}": "" for number in range(3_000)})
+    refusal = {"message": "no leader; nothing was changed"}
+    page.tab.route(
+        "**/browser/folder?*keep=*", lambda route: route.fulfill(status=503, json=refusal)
+    )
+    page.tab.route("**/browser/folder?*keep=*", lambda route: route.continue_(), times=1)
+
+    button(page, "user/").click()
+    button(page, "Delete folder").click()
+    answer(page, "Delete")
+
+    page.see("#browser .result", 'keys: the next request has failed with "no leader; nothing was')
+    assert 0 < cache.count() < 3_000
+
+
 def test_delete_folder_names_queues_and_locks_and_keeps_them_unless_told(page, cache):
     app = cache.namespace("app/")
     app.queue("<b>mail").put("job")

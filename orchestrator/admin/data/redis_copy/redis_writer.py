@@ -27,8 +27,9 @@ def check_destination(server: RedisServer, findings: Findings) -> None:
         findings.unknown(Check.ROLE)
     elif is_replica:
         raise CheckFailed(
-            f"{server.address} is a replica; nothing was copied",
+            f"{server.address} is a replica",
             hint="use the address of its master",
+            nothing_was="copied",
         )
 
 

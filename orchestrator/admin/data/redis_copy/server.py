@@ -72,23 +72,25 @@ class RedisServer:
         mode = facts.get("redis_mode") or facts.get("server_mode") or self._mode_without_info()
         if "raftcache_version" in facts:
             raise UsageError(
-                f"{self.address} is a gateway of Raft Cache, not Redis; nothing was copied",
+                f"{self.address} is a gateway of Raft Cache, not Redis",
+                nothing_was="copied",
                 hint=f"{PROGRAM} export FILE   writes a file that another cluster can import",
             )
         if mode == "cluster" or facts.get("cluster_enabled") == "1":
             raise UsageError(
-                f"{self.address} is a node of a Redis Cluster, and has only some of its keys; "
-                "nothing was copied",
+                f"{self.address} is a node of a Redis Cluster, and has only some of its keys",
+                nothing_was="copied",
                 hint="only a standalone server or its replica is supported",
             )
         if mode == "sentinel":
             raise UsageError(
-                f"{self.address} is a Sentinel, which has no keys; nothing was copied",
+                f"{self.address} is a Sentinel, which has no keys",
+                nothing_was="copied",
                 hint="use the address of the master, which SENTINEL MASTERS shows",
             )
         if facts.get("loading") == "1":  # INFO keyspace would list only the databases so far.
             raise RedisUnavailable(
-                f"{self.address} is loading its data; nothing was copied", hint=_LOADING_HINT
+                f"{self.address} is loading its data", hint=_LOADING_HINT, nothing_was="copied"
             )
 
     def _mode_without_info(self) -> str:
@@ -107,7 +109,8 @@ class RedisServer:
         if "cluster support disabled" in reply.message:
             return "standalone"
         raise CheckFailed(
-            f"{self.address}: could not check {Check.CLUSTER}; nothing was copied",
+            f"{self.address}: could not check {Check.CLUSTER}",
+            nothing_was="copied",
             hint="use the address of a standalone server, and allow the user one of these commands",
         )
 

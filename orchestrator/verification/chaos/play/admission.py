@@ -65,7 +65,7 @@ def admit(
     require_running(paths, view)
     require_supported_nodes(LocalAccess(paths), view)
     if view.leader is None:
-        raise NoQuorum("nothing was played: there is no leader", hint=f"{PROGRAM} status")
+        raise NoQuorum("there is no leader", nothing_was="played", hint=f"{PROGRAM} status")
     status = view.node(view.leader).reported
     warnings = _other_settings(scenario, status)
     if not has_load:
@@ -89,7 +89,8 @@ def admit(
         warnings += warn_of_evictions(needed, status)
     if reason:
         raise UsageError(
-            f"'{scenario.name}' can't be played: {reason}; nothing was changed",
+            f"'{scenario.name}' can't be played: {reason}",
+            nothing_was="changed",
             hint=f"{PROGRAM_NAME} chaos run {shell_word(argument)}   uses a temporary cluster",
         )
     if any(step.action in {*LINK_FAULTS, "heal"} for step in scenario.steps):

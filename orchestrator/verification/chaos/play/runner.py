@@ -149,7 +149,9 @@ class _Play(ScenarioRun):
             try:
                 self._changes.start()
             except RequestError as error:
-                raise TryAgain(f"nothing was played: {error}", hint=f"{PROGRAM} status") from error
+                raise TryAgain(
+                    str(error), nothing_was="played", hint=f"{PROGRAM} status"
+                ) from error
             results = self._run_load()
             doubts = [*self._doubts, *filter(None, [self._clean_up(note)])]
             windows = list(map(self._with_other_causes, results.windows))

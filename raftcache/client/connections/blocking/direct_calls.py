@@ -256,7 +256,5 @@ class Driver:
         if is_sent and isinstance(error, Interrupted) and spec.kind is not _READ:
             raise OutcomeUnknown(CLOSED_IN_FLIGHT) from None
         if is_sent and isinstance(error, Unreachable):
-            advice = "; the write may have been done: read before you write again"
-            raise Timeout(
-                f"no node answered by the deadline{'' if spec.kind is _READ else advice}"
-            ) from None
+            is_write = spec.kind is not _READ
+            raise Timeout("no node answered by the deadline", is_write=is_write) from None

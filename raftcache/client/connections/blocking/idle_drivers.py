@@ -62,9 +62,9 @@ class IdleDrivers:
             raise
         if (driver := waiter.settle(None)) is None:
             raise Unreachable(
-                "nothing was sent: until the deadline, all connections of this Client waited for"
-                " replies to other threads. If the cluster is healthy, use fewer threads, or raise"
-                " the timeout or `ulimit -n`"
+                "the call was not sent: until the deadline, all connections of this Client waited"
+                " for replies to other threads. If the cluster is healthy, use fewer threads, or"
+                " raise the timeout or `ulimit -n`"
             )
         return driver, deadline_ms
 

@@ -16,7 +16,7 @@ export class Failure extends Error {
 
   /* The message for the last of several requests. "Nothing was changed" holds only for that request. */
   messageAfter(changes) {
-    return changes ? this.message.replace(/[;:] nothing was changed/g, "") : this.message;
+    return changes ? `the next request has failed with "${this.message}"` : this.message;
   }
 }
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from raftcache.client.raw import Operation, Result
-from raftcache.errors import TooLarge
+from raftcache.errors import TooLarge, with_outcome
 from raftcache.store.collections.actions import ELEMENTS_MAX, Acknowledge, Deliver
 
 ENTRIES_MAX: Final = 100
@@ -21,7 +21,7 @@ _MERGEABLE: Final = frozenset({Acknowledge, Deliver})
 _NOT_SERVED: Final[Result] = {
     "ok": False,
     "error": TooLarge.code,
-    "message": "other consumers have filled the reply: nothing was changed",
+    "message": with_outcome("other consumers have filled the reply", "no"),
 }
 """The queue retries a pop with this result."""
 

@@ -209,7 +209,7 @@ async def _delete_range(transaction: PieceExecutor, operation: Operation) -> Res
 def too_many_keys(limit: int) -> TooLarge:
     """Return the error for a transaction that would change too many keys."""
     return TooLarge(
-        f"at most {limit} keys can change at once: nothing was changed; change fewer in each call"
+        f"at most {limit} keys can change at once: change fewer in each call", is_write=True
     )
 
 

@@ -7,8 +7,7 @@ Clients retry a command after ``LOADING``, ``TRYAGAIN``, ``MASTERDOWN``, ``CLUST
 from typing import Final
 
 from raftcache import errors
-from raftcache.common.text.outcomes import without_no_effect_claim
-from raftcache.errors import RequestError
+from raftcache.errors import RequestError, of_last_step, with_outcome
 from raftcache.gateway.redis.resp.replies import ErrorCode, ReplyError, unavailable
 from raftcache.settings import JOB_SHARE_SETTING
 
@@ -17,6 +16,7 @@ WRONG_TYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of
 _TEMPORARY: Final = (errors.NoLeader, errors.NotLeader, errors.Overloaded, errors.Unreachable)
 _UNFINISHED: Final = (ErrorCode.UNAVAILABLE, ErrorCode.UNCERTAIN, ErrorCode.WITHHELD)
 _OUT_OF_MEMORY: Final = "OOM command not allowed when used memory > 'maxmemory'."
+_IN_DOUBT: Final = "it may have been applied or may still be: read before you retry it"
 
 
 def cause_of(error: errors.RequestError) -> str:
@@ -31,12 +31,12 @@ def cause_of(error: errors.RequestError) -> str:
 def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
     """Return the reply of a command that has failed. ``writes``: it may change keys."""
     if writes and error.applied == "yes":
-        return _uncertain(f"the write was applied, but its reply is lost ({error})")
-    if writes and error.applied != "no":
         return _uncertain(
-            "the cluster did not confirm the write, which may have been applied or may"
-            f" still be: read before you retry it ({error})"
+            f"the write was applied, but its reply is lost ({of_last_step(error.reason)})"
         )
+    if writes and error.applied != "no":
+        reason = f"the cluster did not confirm the write ({error.reason})"
+        return _uncertain(with_outcome(reason, "unknown", _IN_DOUBT))
     if isinstance(error, errors.WrongType) and error.extra.get("type"):
         return ReplyError(WRONG_TYPE)
     if isinstance(error, errors.OverQuota):
@@ -49,7 +49,8 @@ def reply_of(error: errors.RequestError, *, writes: bool) -> ReplyError:
         return ReplyError(f"ERR nothing was changed, because of an internal error ({error})")
     if is_unavailable(error, writes=writes):
         outcome = "the write was not applied" if writes else "nothing was read"
-        return unavailable(f"{cause_of(error)}, and {outcome}: try again later ({error})")
+        reason = f"{cause_of(error)}: try again later ({error.reason})"
+        return unavailable(with_outcome(reason, "no", outcome))
     return ReplyError(f"ERR {error}")
 
 
@@ -64,7 +65,7 @@ def is_unavailable(error: errors.RequestError | ReplyError, *, writes: bool) -> 
 
 def partly_done(what: str, error: RequestError) -> ReplyError:
     """Return the reply of a write that has failed after some of its chunks were applied."""
-    cause = without_no_effect_claim(str(error))
+    cause = of_last_step(error.reason)
     return _uncertain(
         f"the command was interrupted, and may have been applied only to {what}: retry it ({cause})"
     )

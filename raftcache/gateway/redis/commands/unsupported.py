@@ -40,8 +40,9 @@ UNSUPPORTED: Final = {
 def config_refusal(subcommand: str) -> ReplyError:
     """Return the error for an attempt to change the configuration."""
     return ReplyError(
-        f"ERR 'config|{subcommand}' is not supported, and nothing was changed: edit"
-        " cluster.yaml, and apply it with `up` (docs/reference/configuration.md)"
+        f"ERR 'config|{subcommand}' is not supported: edit cluster.yaml, and apply it with `up`"
+        " (docs/reference/configuration.md)",
+        applied="no",
     )
 
 

@@ -32,8 +32,8 @@ class RunningMemory:
         if self._running_bytes + size > RUNNING_BYTES_MAX:
             raise ReplyError(
                 "ERR the large commands and transactions of this gateway would exceed"
-                f" {RUNNING_BYTES_MAX >> 20} MiB: nothing was done; try again when the running"
-                " commands have ended"
+                f" {RUNNING_BYTES_MAX >> 20} MiB: try again when the running commands have ended",
+                applied="no",
             )
         self._running_bytes += size
         try:

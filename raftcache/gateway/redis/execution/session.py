@@ -4,6 +4,7 @@ import contextlib
 from dataclasses import dataclass
 from typing import Final, NamedTuple, TypeAlias
 
+from raftcache.errors import with_outcome
 from raftcache.gateway.redis.commands.call_counts import counted_name
 from raftcache.gateway.redis.commands.command import Command
 from raftcache.gateway.redis.commands.databases import Database
@@ -137,7 +138,5 @@ def discarded(error: ReplyError) -> ReplyError:
 
 def transaction_exceeds(limit: str) -> str:
     """Return the message for a transaction that exceeds a limit."""
-    return (
-        f"the transaction exceeds {limit}: nothing was done; send fewer commands in each,"
-        " or a pipeline without MULTI"
-    )
+    advice = "send fewer commands in each, or a pipeline without MULTI"
+    return with_outcome(f"the transaction exceeds {limit}: {advice}", "no")

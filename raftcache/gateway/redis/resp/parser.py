@@ -340,7 +340,7 @@ class Parser:
         self.refused_name = self.arguments[0][:_SHORT_BYTES] if self.arguments else b""
         self.arguments = None
         self.size = 0
-        return ReplyError(f"ERR {what} is too large: the limit is {limit} {unit}; nothing was done")
+        return ReplyError(f"ERR {what} is too large: the limit is {limit} {unit}", applied="no")
 
     def _header(self, name: str, low: int, high: int) -> int | None:
         """Read a line with a type and a length; return the length."""

@@ -26,9 +26,9 @@ def test_call_keeps_its_own_timeout_while_another_opens_the_session():
         async with AsyncClient(node.endpoint) as client:
             patient = asyncio.create_task(client.set("k", "v", timeout=1_000))
             await async_wait_until(lambda: node.requests)
-            with pytest.raises(Unreachable, match="nothing was written"):
+            with pytest.raises(Unreachable, match="nothing was changed"):
                 await client.session(timeout=0.01)
-            with pytest.raises(Unreachable, match="nothing was written"):
+            with pytest.raises(Unreachable, match="nothing was changed"):
                 await client.txn([], [Set("k", "w")], timeout=0.01)
             assert not patient.done()
             patient.cancel()

@@ -194,7 +194,7 @@ def test_a_write_is_never_sent_without_the_session_that_was_refused(client, stor
 def test_write_is_not_sent_if_its_session_cannot_be_opened(client, store):
     store.trouble = lambda _node, request: request["op"] == "session_open"  # silence
     client.get("k")
-    with pytest.raises(Unreachable, match="nothing was written"):
+    with pytest.raises(Unreachable, match="nothing was changed"):
         client.incr("n", timeout=0.1)
     store.trouble = lambda _node, _request: False
     assert "incr" not in store.ops()
@@ -205,21 +205,21 @@ def test_doubt_about_a_session_is_no_doubt_about_the_write(client, store):
     unknown = refusal("timeout") | {"applied": "unknown", "message": message}
     store.refuse = lambda request: unknown if request["op"] == "session_open" else None
 
-    with pytest.raises(Unreachable, match=r"nothing was written.*no majority") as raised:
+    with pytest.raises(Unreachable, match=r"no majority.*nothing was changed") as raised:
         client.incr("n", timeout=1)
 
     assert "may" not in str(raised.value)
 
 
-def test_a_write_in_doubt_does_not_quote_that_a_retry_has_changed_nothing(client, store):
+def test_a_write_in_doubt_says_that_only_its_retry_has_changed_nothing(client, store):
     first = [refusal("timeout") | {"applied": "unknown"}]
     later = refusal("overloaded") | {"message": "the database is locked: nothing was changed"}
     store.refuse = lambda request: (first or [later]).pop() if request["op"] == "incr" else None
 
-    with pytest.raises(OutcomeUnknown, match=r"may have been done.*is locked") as raised:
+    with pytest.raises(OutcomeUnknown, match=r"is locked.*may have been done") as raised:
         client.incr("n", timeout=1)
 
-    assert "nothing" not in str(raised.value)
+    assert "nothing was changed (this concerns only the last step)" in str(raised.value)
 
 
 def test_no_session_is_opened_if_exactly_once_is_off(connect, store):

@@ -53,7 +53,7 @@ def test_size_follows_the_limit(shared, monkeypatch, limit, each, size):
     monkeypatch.setattr(descriptors, "are_free", lambda _count, **_: True)
     monkeypatch.setattr(descriptors, "DESCRIPTORS_PER_CONNECTION", each)
     occupy(shared, size)
-    with pytest.raises(Unreachable, match=r"nothing was sent.*ulimit -n"):
+    with pytest.raises(Unreachable, match=r"was not sent.*ulimit -n"):
         occupy(shared, 1)
 
 

@@ -155,7 +155,7 @@ def test_attempts_are_bounded(connect, store):
     client = connect(codec="json")
     rewriting(store, 10 * ATTEMPTS, b"1", b" 1")
     assert client.cas("k", 2, if_value=1) is None
-    with pytest.raises(Conflict, match="nothing was written"):
+    with pytest.raises(Conflict, match="nothing was changed"):
         client.txn([Compare("k", "value", "=", 1)], [Set("k", 2)])
     assert store.values[store.prefix + b"k"].strip() == b"1"
 

@@ -106,7 +106,7 @@ def test_timeout_error_lists_the_outcome_at_each_node():
 def test_timeout_of_a_write_in_doubt_names_the_last_error_of_a_node():
     world = World(leader=A).at(A, no("timeout", A, applied="unknown"))
 
-    with pytest.raises(Timeout, match=r"the write may have been done \(.*timeout\)"):
+    with pytest.raises(Timeout, match=r"\(.*timeout\); the write may have been done"):
         world.run(Kind.ONCE)
 
 

@@ -114,6 +114,6 @@ def test_a_previous_value_without_room_is_not_taken_for_a_missing_key(cluster):
 
 
 def test_an_interrupted_write_does_not_quote_that_nothing_was_written():
-    reply = partly_done("some keys", NoLeader("there is no leader; nothing was written"))
+    reply = partly_done("some keys", NoLeader("there is no leader", is_write=True))
 
     assert reply.text.endswith(b"there is no leader)")

@@ -90,7 +90,9 @@ def test_a_lack_of_memory_refuses_pops_and_keeps_unread_elements(
         busy.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 128 * 1024)
         busy.send(b"".join(command(*line.split()) for line in commands))
 
-        wait_until(lambda: b"unread: nothing was done" in wire.ask("LPOP", "other"))
+        wait_until(
+            lambda: b"unread: try again later; nothing was changed" in wire.ask("LPOP", "other")
+        )
 
         assert sum(busy.read().count(b"x") for _ in commands) == 7 * MIB
         assert wire.ask("LPOP", "other") == b"$-1\r\n"

@@ -132,8 +132,9 @@ def _require_enabled(wanted: NotificationFlags, present: NotificationFlags) -> R
     """Accept the flags of a client that can't change them, if its events are enabled already."""
     if not wanted.enabled <= present.enabled:
         raise ReplyError(
-            f"NOPERM {SETTING} is '{present}', and nothing was changed: enable the other events"
-            " from a client that has the role write"
+            f"NOPERM {SETTING} is '{present}': enable the other events from a client that has the"
+            " role write",
+            applied="no",
         )
     if wanted.enabled != present.enabled:
         _warn_once(

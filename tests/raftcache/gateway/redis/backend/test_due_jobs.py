@@ -179,7 +179,10 @@ def test_schedulers_get_no_jobs_until_an_announced_stop_has_lapsed(cluster, wire
 
     assert hold(cluster) is None
 
-    assert wire.ask(*poll).startswith(b"-ERR the gateway is stopping: nothing was done")
+    assert (
+        wire.ask(*poll)
+        == b"-ERR the gateway is stopping: send it again later; nothing was changed\r\n"
+    )
     assert wire.ask("RPOP", QUEUE) == b"$3\r\njob\r\n"
     cluster.advance(LONG_SECONDS)
     assert wire.ask(*poll).startswith(b"*%d\r\n" % count)

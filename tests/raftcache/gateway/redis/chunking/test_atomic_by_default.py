@@ -67,7 +67,8 @@ def count_old(cluster):
 def test_a_call_is_atomic_up_to_the_limit_and_refused_beyond_it(cluster, call):
     *_, refusal, after = run(cluster.wire, f"GET key0; {CALLS[call](NAMES)}; GET key0")
 
-    assert refusal.startswith(b"-ERR at most 150 keys can change at once: nothing was changed")
+    assert refusal.startswith(b"-ERR at most 150 keys can change at once: ")
+    assert refusal.count(b"nothing was changed") == 1
     assert names_both_ways_out(refusal)
     assert (after, count_old(cluster)) == (b"$3\r\nold\r\n", LIMIT + 1)
 

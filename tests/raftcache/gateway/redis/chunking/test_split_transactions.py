@@ -221,10 +221,10 @@ def test_a_transaction_goes_on_without_its_client_and_counts_for_the_limit_of_al
         leaving.send(command("EXEC"))
         assert has_begun.wait(BOUND_S)
 
-    assert b"nothing was done; try again" in transact(batch, pages(11))
+    assert b"have ended; nothing was changed" in transact(batch, pages(11))
     monkeypatch.setattr(executor, "LARGE_COMMAND_BYTES", MIB)
     mset = ["MSET", *(part for page in pages(6) for part in page[1:3])]
-    assert b"nothing was done; try again" in batch.ask(*mset)
+    assert b"have ended; nothing was changed" in batch.ask(*mset)
     may_go_on.set()
     wait_until(lambda: batch.ask("DBSIZE") == b":10\r\n")
     wait_until(lambda: transact(batch, pages(11)).startswith(b"*11\r\n"))

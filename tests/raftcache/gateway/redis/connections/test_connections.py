@@ -138,7 +138,7 @@ def test_redis_py_understands_the_commands_about_the_server(gateway, protocol):
         assert time.time() - BOUND_S < r.time()[0] <= time.time()
         assert r.command_count() == len(r.command()) == len(COMMANDS)
         assert r.command()["mset"]["step_count"] == 2
-        with pytest.raises(redis.ResponseError, match=r"nothing was changed: edit cluster\.yaml"):
+        with pytest.raises(redis.ResponseError, match=r"edit cluster\.yaml.*nothing was changed"):
             r.config_set("maxmemory", 1)
 
 

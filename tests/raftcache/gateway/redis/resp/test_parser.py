@@ -117,7 +117,7 @@ def test_an_argument_above_the_limit_is_skipped(cut):
     fitting, large = b"x" * LIMITS.argument_bytes, b"x" * (LIMITS.argument_bytes + 1)
     data = command("SET", large, large, "NX") + command("SET", "a", fitting)
     assert parse(data, [cut]) == [
-        "ERR an argument is too large: the limit is 4096 bytes; nothing was done",
+        "ERR an argument is too large: the limit is 4096 bytes; nothing was changed",
         [b"SET", b"a", fitting],
     ]
 
@@ -126,7 +126,7 @@ def test_a_command_above_the_limit_is_skipped():
     rest = LIMITS.command_bytes - 3 * ARGUMENT_OVERHEAD_BYTES - 8_000
     fitting = [b"x" * 4_000, b"x" * 4_000, b"x" * rest]
     assert parse(command(*fitting[:2], b"x" * (rest + 1)) + command(*fitting)) == [
-        "ERR the command is too large: the limit is 10000 bytes; nothing was done",
+        "ERR the command is too large: the limit is 10000 bytes; nothing was changed",
         fitting,
     ]
 
