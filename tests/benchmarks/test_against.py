@@ -53,7 +53,7 @@ runpy.run_module("benchmarks", run_name="__main__")
 def test_scripts_and_pipelines_are_compared_with_a_commit_and_with_incr():
     require_program("redis-benchmark")
 
-    done = run_benchmark("redis_speed", "HEAD", "--seconds", "0.1", "--rounds", "1")
+    done = run_benchmark("redis", "scripts", "HEAD", "--seconds", "0.1", "--rounds", "1")
 
     ratios = [re.findall(r"\d\.\d+ \[", row) for row in done.stdout.splitlines()[1:]]
     assert list(map(len, ratios)) == [2] * 3 + [1] * 7
@@ -63,7 +63,7 @@ def test_commands_on_collections_are_compared_with_those_on_strings():
     require_program("redis-benchmark")
     options = ["--seconds", "0.01", "--rounds", "1", "--elements", "200"]
 
-    done = run_benchmark("collections_speed", *options)
+    done = run_benchmark("redis", "collections", *options)
 
     ratios = [re.findall(r"\d\.\d+ \[", row) for row in done.stdout.splitlines()[1:]]
     assert list(map(len, ratios)) == [0, 2, 2, 2, 2, 2, 0, 2, 2, 2]

@@ -9,7 +9,7 @@ CACHE = ("--ttl", "--large", "--eviction", "allkeys-lfu")
 
 @pytest.mark.processes
 def test_each_kind_of_restart_is_measured():
-    done = run_benchmark("restart", "--keys", "2000", "--snapshot-wal", "256KiB", *CACHE)
+    done = run_benchmark("scale", "restart", "--keys", "2000", "--snapshot-wal", "256KiB", *CACHE)
 
     titles = [line.partition(":")[0] for line in done.stdout.splitlines()]
     assert titles == [

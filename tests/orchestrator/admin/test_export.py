@@ -277,14 +277,14 @@ def test_a_save_lets_the_node_replace_the_snapshots_that_it_finds_damaged(
     damaged = []
     download = snapshots.SnapshotDownload
 
-    def damage_and_download(node, prober, taken):
+    def damage_and_download(node, prober, taken, seconds):
         if len(damaged) < damaged_count:
             damaged.append(shell.folder / ".cluster/run" / taken["path"])
             data = bytearray(damaged[-1].read_bytes())
             data[-100] ^= 1
             damaged[-1].write_bytes(data)
             cache.incr("writes")
-        return download(node, prober, taken)
+        return download(node, prober, taken, seconds)
 
     monkeypatch.setattr(
         "orchestrator.hosting.lifecycle.snapshots.SnapshotDownload", damage_and_download

@@ -25,23 +25,8 @@ from tests.support.damaged_folders import (
 pytestmark = pytest.mark.slow
 
 
-def with_log_after(files, index):
-    """Remove the segments that begin at or before the index."""
-    older = [
-        name
-        for name in segments_in(files)
-        if decode_segment_header(files[name][:SECTOR_BYTES], name).last_index <= index
-    ]
-    return {name: data for name, data in files.items() if name not in older}
-
-
 def test_logs_are_chained_unless_there_is_a_gap():
-    # The other logs begin between the two snapshots of n3, so only its log leads to them.
-    older_snapshot = cluster_with({}, {}, files_of("n3")).hosts["n3"].snapshots()[0]
-    logs = [
-        with_log_after(with_damaged_snapshots(files_of(name)), older_snapshot)
-        for name in ("n1", "n2")
-    ]
+    logs = [with_damaged_snapshots(files_of(name)) for name in ("n1", "n2")]
     sources = set()
     for missed in range(1, len(history())):
         found = salvage_of(cluster_with(*logs, files_of("n3", missed)))

@@ -2,6 +2,8 @@
 
 import re
 import shutil
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -79,8 +81,8 @@ def test_folders_of_earlier_releases_are_judged_by_their_data(hosts, tmp_path, r
     for host in (old, empty):
         host.start(before=in_release)
         host.wait_for("leader")
-    with hosts.client([old]) as client:
-        client.set("greeting", "hello")
+    write = f"from raftcache.client import Client; Client([{old.endpoint!r}]).set('a', 'b')"
+    subprocess.run([*in_release, sys.executable, "-c", write], check=True)
     old.stop()
     restored.start("--restore", str(old.data), before=in_release)
     restored.wait_for("leader")
