@@ -31,6 +31,7 @@ def _check_writes_of_keys(exchanges: list[Exchange], model: ModelStore) -> None:
 
     The earlier write must not have ended as ``UNCERTAIN``. It must also have been queued at once,
     so it is the first command of a pipeline that does not have to read the sizes of values first.
+    And it must have been queued only once: a pipeline that a full cache refuses is sent singly.
     """
     sets = {
         str(words[2]).encode(): (exchange, words)
@@ -43,11 +44,8 @@ def _check_writes_of_keys(exchanges: list[Exchange], model: ModelStore) -> None:
         if isinstance(value, bytes) and value in sets:
             exchange, words = sets[value]
             has_reads = any(name == "GET" for name, *_ in exchange.commands)
-            if (
-                words is exchange.commands[0]
-                and not has_reads
-                and exchange.output.startswith(b"+OK")
-            ):
+            is_done = exchange.output.startswith(b"+OK") and b"\n-OOM" not in exchange.output
+            if words is exchange.commands[0] and is_done and not has_reads:
                 is_in_order = last_read_us[key] <= exchange.last_read_us
                 assert is_in_order, f"no write passes an earlier write of its key: {exchange}"
             last_read_us[key] = max(last_read_us[key], exchange.read_us)
