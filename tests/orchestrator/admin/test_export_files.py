@@ -125,7 +125,7 @@ def test_the_longest_key_and_time_to_live_and_a_large_value_are_accepted():
         (b'{"key": "a", "value": "\xe9"}', "line 1: .*--encoding"),
         (TABLE.encode("utf-16")[:-1], "the text is not utf-16"),
         ('{"key": "a", "value": "1"}\n\n{"key": "b", "val', "line 3: "),
-        ('{"key": "a", "value": 1}', r"line 1: .*\$.value"),
+        ('{"key": "a", "value": 1}', "line 1: the value must be a string"),
         ('{"key": "a", "value": "", "tll": 1}', "line 1: .*unknown field 'tll'"),
         ('{"key": "a", "value": "", "ttl_ms": -1}', "line 1: a time to live is from"),
         ('{"key": "a", "value": "", "ttl": 0}', "line 1: a time to live is from"),

@@ -128,7 +128,9 @@ def test_import_stops_at_the_first_key_that_is_refused(stack, reply, error, mess
     [("too_large", BadLine, "line 2: the value has 3 bytes"), ("forbidden", UsageError, "script")],
 )
 def test_the_check_asks_the_cluster_about_the_largest_value(stack, code, error, message):
-    rows = [Row(b"k", b"vvv" if line == 2 else b"v", None, line) for line in range(1, 1_500)]
+    rows = [
+        Row(b"k%d" % line, b"vvv" if line == 2 else b"v", None, line) for line in range(1, 1_500)
+    ]
     with pytest.raises(error, match=message):
         importer_of(stack, Node(lambda _request: refusal(code)), rows).check()
 

@@ -2,6 +2,7 @@
 
 import io
 import json
+import zipfile
 
 import pytest
 
@@ -101,7 +102,7 @@ def test_field_in_camel_case_may_be_a_mistake():
 
 
 def test_additional_field_hides_no_mistake():
-    with pytest.raises(BadLine, match=r"line 1: .*\$.value"):
+    with pytest.raises(BadLine, match="line 1: the value must be a string"):
         read('{"note": 1, "key": "a", "value": 1}')
 
 
@@ -111,3 +112,39 @@ def test_warnings_name_only_some_of_many_fields():
     rows, warnings = read("\n".join(lines))
 
     assert (len(rows), len(warnings), warnings[-1]) == (50, 11, "more fields are left out")
+
+
+def archive_of(*names):
+    file = io.BytesIO()
+    with zipfile.ZipFile(file, "w") as archive:
+        for name in names:
+            archive.writestr(name, "text")
+    return file.getvalue()
+
+
+@pytest.mark.parametrize(
+    ("content", "advice"),
+    [
+        (archive_of("[Content_Types].xml", "xl/workbook.xml"), "as CSV"),
+        (archive_of("xl/drawings/drawing1.xml", "[Content_Types].xml"), "as CSV"),
+        (archive_of("mimetype", "content.xml"), "as CSV"),
+        (archive_of("Data/preview.jpg", "Index/Document.iwa"), "as CSV"),
+        (bytes.fromhex("d0cf11e0a1b11ae1") + bytes(504), "as CSV"),
+        (archive_of("keys.csv"), "with unzip"),
+        (archive_of("keys.csv")[:40], "with unzip"),
+    ],
+    ids=["xlsx", "other order", "ods", "numbers", "xls", "zip", "truncated zip"],
+)
+def test_an_office_document_is_told_from_an_archive(content, advice):
+    with pytest.raises(BadLine, match=advice):
+        list(read_rows(io.BytesIO(content), kind=None, encoding=None))
+
+
+@pytest.mark.parametrize("field", ["key", "value"])
+@pytest.mark.parametrize("content", [{"name": "ada"}, {}, ["ada"], 1, None])
+def test_json_in_place_of_a_string_gets_an_example_that_works(field, content):
+    with pytest.raises(BadLine, match=f"the {field} must be a string") as caught:
+        read(json.dumps({"key": "a", "value": "1", field: content}))
+
+    example = str(caught.value).partition("as in ")[2].partition(";")[0]
+    assert read(f'{{"key": "a", "value": {example}}}')[0] == [(b"a", b'{"name": "ada"}', None)]

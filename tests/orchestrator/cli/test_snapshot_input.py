@@ -3,6 +3,7 @@
 import bz2
 import errno
 import gzip
+import json
 import lzma
 import os
 import sys
@@ -106,7 +107,8 @@ def test_a_compressed_backup_is_not_called_damaged(shell, send, module, program,
     message = shell.document(*command.split(), "-", code=code)["message"]
 
     assert "standard input" in message
-    assert f"is compressed: unpack it first, with {program}; nothing was" in message
+    assert f"is compressed: unpack it first, with {program}" in message
+    assert ("; nothing was" in message) == (command != "snapshot inspect")
 
 
 @pytest.mark.parametrize("by_path", [False, True])
@@ -170,3 +172,16 @@ def test_a_full_temporary_folder_is_named(shell, send, monkeypatch, command, fai
 
     assert (code, "TMPDIR" in err) == (1, True)
     assert f"the temporary folder {tempfile.gettempdir()} " in err
+
+
+def test_a_repeated_key_is_imported_once_with_its_last_value(shell):
+    shell.document("up")
+    long_list = {"key": "redis/0/twice", "type": "list", "elements": ["a"] * 2_000}
+    lines = [{"key": "twice", "value": "1"}, long_list, long_list, {"key": "twice", "value": "2"}]
+    (shell.folder / "twice.jsonl").write_text("\n".join(map(json.dumps, lines)))
+
+    result = shell.document("import", "twice.jsonl")
+
+    assert (result["keys"], result["written"], result["replaced"]) == (2, 2, 0)
+    assert "the input repeats 2 keys" in result["warnings"][0]
+    assert shell("get", "twice")[1].strip() == "2"
