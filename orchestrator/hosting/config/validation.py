@@ -46,6 +46,12 @@ class Rule(msgspec.Struct, frozen=True):
 Entry: TypeAlias = "tuple[Check, tuple[str, ...]] | dict[str, Any]"
 """The check of a value with the fields that it sets, or the table of a section."""
 
+_LIST_ADVICE = {
+    "nodes": ", the number of nodes, such as `nodes: 3`. They are called n1, n2, n3 and so on. "
+    "Hosts for `render` are listed after `hosts:`"
+}
+"""What to write for a setting that looks as if it took a list."""
+
 
 class SpecReader:
     """Collects the values and problems of a tree."""
@@ -88,7 +94,7 @@ class SpecReader:
             texts = [item.text if isinstance(item, Scalar) else "{...}" for item in value.items]
             value = Scalar(value.mark, ",".join(texts), quoted=True)
         if not isinstance(value, Scalar):
-            self.problem(value.mark, f"{path}: expected a single value")
+            self.problem(value.mark, f"{path}: expected a single value{_LIST_ADVICE.get(path, '')}")
             return
         try:
             found = check(value)
