@@ -11,7 +11,7 @@ from raftcache.monitoring.narration.sentences import narrate
 from ...admin.links import describe_order, parse_rules
 from ...admin.observe.probe import is_listening
 from ...admin.selectors import HELP, Candidates, resolve, split_selectors
-from ...errors import NoCluster
+from ...errors import CheckFailed, NoCluster
 from ...hosting.config.spec import GATEWAY
 from ...hosting.folder.logs import follow, in_order_of_time, last_lines_with_crashes
 from ...hosting.folder.paths import Paths
@@ -42,7 +42,7 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
 def run_logs(call: CommandCall) -> None:
     """Print the last lines of the logs in the order of time, including alarms and crashes.
 
-    With --json, the gateway is included only if it is named.
+    With --json, the gateway is included only if it is named. Exit code 1 if no log exists.
 
     Examples:
         bin/cluster logs -f
@@ -52,6 +52,11 @@ def run_logs(call: CommandCall) -> None:
     paths = call.paths
     state = load_existing(paths)
     names = _chosen(call, paths, state)
+    if missing := [name for name in names if not paths.log(name).exists()]:
+        problem = f"there is no log of {', '.join(missing)} in {paths.logs}"
+        if missing == names and not call.options.follow:
+            raise CheckFailed(problem, hint=f"{PROGRAM} logs -f   waits for new lines")
+        call.console.note(problem)
     found = last_lines_with_crashes(paths, names, call.options.n)
     if call.console.as_json and not call.options.follow:
         call.console.document(

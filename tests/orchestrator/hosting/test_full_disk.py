@@ -2,6 +2,7 @@
 
 import errno
 import os
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -75,13 +76,34 @@ def test_log_resumes_after_a_failed_rotation(
 
 def test_a_log_that_could_not_be_made_is_made_later(tmp_path: Path) -> None:
     """Otherwise supervisord would not start the node."""
-    path = tmp_path / "missing/log"
+    path = tmp_path / "missing/logs/log"
     file = log_file(path)
     log(file, "lost")
-    path.parent.mkdir()
+    path.parent.parent.mkdir()
     log(file, "kept")
 
     assert path.read_text() == "kept\n"
+    file.close()
+
+
+@pytest.mark.parametrize(
+    "remove",
+    [
+        Path.unlink,
+        lambda path: shutil.rmtree(path.parent),
+        lambda path: path.parent.rename(path.parent.with_name("trash")),
+        lambda path: path.unlink() or path.touch(),
+    ],
+    ids=["file deleted", "folder deleted", "folder moved", "file replaced"],
+)
+def test_a_log_that_was_removed_begins_again(tmp_path: Path, remove: Any) -> None:
+    path = tmp_path / "logs/log"
+    file = log_file(path)
+    log(file, "before")
+    remove(path)
+    log(file, "after")
+
+    assert path.read_text() == "after\n"
     file.close()
 
 
