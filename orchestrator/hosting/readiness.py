@@ -13,7 +13,7 @@ from ..admin.observe.start_progress import StartProgress
 from ..admin.observe.view import ClusterView
 from ..errors import EXIT_CONFIGURATION, OrchestratorError, RefusedToStart, TryAgain, Unfinished
 from ..progress import Deadline
-from .access import LocalAccess, observe, prober_of
+from .access import LocalAccess, observe, prober_of, supervisor_unreachable
 from .folder.fault_file import FaultFile
 from .folder.logs import last_lines
 from .folder.paths import Paths
@@ -202,6 +202,8 @@ def _explain(
     seconds: float,
 ) -> OrchestratorError:
     if not view.supervisor_running:
+        if view.running:
+            return supervisor_unreachable(paths)
         return TryAgain("the cluster was taken down meanwhile", hint=f"{PROGRAM} up")
     health = view.assess()
     blocking = view.diagnose().blocking_writes(view.leader)

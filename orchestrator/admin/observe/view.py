@@ -17,6 +17,7 @@ from raftcache.monitoring.health.model import Health
 from raftcache.monitoring.health.observations import (
     CRASHING,
     DAMAGED,
+    SILENT,
     Leader,
     Observation,
     alarms_of,
@@ -170,6 +171,12 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True):
         always None, because the state of the processes is unknown.
         """
         return self.diagnose().obstacle_of(names) if self.supervisor_running else None
+
+    @property
+    def lack_of_leader(self) -> str:
+        """What a command can say if it has found no leader: a silent node may be the leader."""
+        is_known = all(node.state != SILENT for node in self.nodes)
+        return "there is no leader" if is_known else "no leader answers"
 
     @property
     def hint_without_leader(self) -> str:

@@ -28,6 +28,7 @@ from ...hosting.config.spec import NODES_MAX
 from ...hosting.folder.authentication import owner_key_file
 from ...hosting.folder.state import load_existing
 from ...hosting.processes.job import Job, NotExecutable
+from ...hosting.processes.runs import run_in
 from ...hosting.supervision.supervisor import Supervisor
 from ..command import CommandCall, argument, command, number, switch
 from ..console import Console
@@ -231,7 +232,7 @@ def run_env(call: CommandCall) -> None:
         bin/cluster env --json
     """
     state = load_existing(call.paths)
-    if not Supervisor(call.paths).is_running():
+    if run_in(call.paths.run) is None and not Supervisor(call.paths).is_running():
         raise NoCluster("the cluster is not running", hint=f"{PROGRAM} up   starts it")
     endpoints = [node.client for node in state.nodes]
     environment = {ENDPOINTS: ",".join(endpoints)}

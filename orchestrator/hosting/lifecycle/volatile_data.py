@@ -20,6 +20,7 @@ from ..folder.restart_advice import (
 )
 from ..folder.state import MEMORY, ClusterState, load
 from ..guard import require_disposable
+from ..processes.runs import run_in
 from ..supervision.supervisor import Supervisor
 from .stop import kill_leftovers
 
@@ -76,8 +77,8 @@ def require_surviving_copies(state: ClusterState, view: ClusterView, names: list
 def stop_loses_data(paths: Paths) -> bool:
     """Return whether `down` would lose data now."""
     state = load(paths)
-    return (
-        state is not None
-        and state.durability == MEMORY
-        and any(child.has_process for child in Supervisor(paths).children().values())
-    )
+    if state is None or state.durability != MEMORY:
+        return False
+    if children := Supervisor(paths).children():
+        return any(child.has_process for child in children.values())
+    return run_in(paths.run) is not None  # Its supervisord does not answer.

@@ -198,7 +198,7 @@ def _require_no_obstacle(change: MembershipChange, view: ClusterView) -> None:
     if view.is_stalled(new_nodes):
         raise view.add_faults_to(NoQuorum("the nodes can't catch up"))
     if view.leader is None:
-        raise NoQuorum("there is no leader")
+        raise NoQuorum(view.lack_of_leader)
 
 
 def try_resolve_interrupted(

@@ -5,12 +5,14 @@ import socket
 from collections.abc import Iterable
 from pathlib import Path
 
+from raftcache.common.process.environment import RUN_ID_VARIABLE
 from raftcache.common.system.port_users import conflicting_hosts, pid_at_port, this_user_listens_at
+from raftcache.common.system.process_details import variable_of
 from raftcache.common.system.working_folders import folder_of
 
 from ..config.spec import PORT_BAND, PORTS_REFUSED_BY_BROWSERS
 from .process import command_line
-from .runs import belongs_to, cluster_folder_of
+from .runs import belongs_to, cluster_folder_of, find_runs
 
 AUTO_FIRST = 10_000
 AUTO_LAST = 32_000
@@ -39,6 +41,14 @@ def other_cluster_at(port: int, run_folder: Path) -> str:
     """Return the folder of another cluster that listens on a port; empty if there is none."""
     pid = pid_at_port(port)
     return cluster_folder_of(pid) if pid and not belongs_to(pid, run_folder) else ""
+
+
+def other_runs_at(ports: Iterable[int], run_folder: Path) -> list[str]:
+    """Return the ids of the other clusters that listen on these ports, and have their folders."""
+    pids = [pid_at_port(port) for port in ports if other_cluster_at(port, run_folder)]
+    ids = {variable_of(pid, RUN_ID_VARIABLE) for pid in pids if pid}
+    runs = [run for run in find_runs() if not (run.deleted or run.foreign)]
+    return [run.run_id for run in runs if run.run_id in ids]
 
 
 def is_used_by_others(port: int, run_folder: Path) -> bool:

@@ -6,10 +6,12 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import contextmanager
 
 import pytest
 
 from orchestrator.hosting.processes.process import processes_of_run, wait_paused
+from orchestrator.hosting.supervision import xmlrpc
 from orchestrator.hosting.supervision.supervisor import Supervisor
 from raftcache.client.discovery import NoLocalCluster, local_endpoints
 from raftcache.common.system.process_state import identify
@@ -164,6 +166,65 @@ def test_up_waits_for_a_supervisord_that_was_paused(shared):
     assert shared("up")[0] == 0
 
     assert shared.pids() == before
+
+
+@contextmanager
+def stalled(pids, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(xmlrpc, "TIMEOUT_SECONDS", 0.05)
+        try:
+            for pid in pids:
+                os.kill(pid, signal.SIGSTOP)
+            wait_paused(list(map(identify, pids)), BOUND_S)
+            yield
+        finally:
+            for pid in pids:
+                os.kill(pid, signal.SIGCONT)
+
+
+@pytest.mark.parametrize("names", [["supervisord"], ["supervisord", "n1", "gateway"]])
+def test_a_stalled_supervisord_is_only_said_not_to_answer(shared, monkeypatch, names):
+    with stalled([shared.pids()[name] for name in names], monkeypatch):
+        for command in ("kill n1", "start", "restart n1", "heal", "faults", "disk n1 --full"):
+            code, _, err = shared(*command.split())
+            assert (code, "supervisord runs, but does not answer" in err) == (75, True)
+        assert "supervisord runs, but does not answer" in shared("status")[1]
+        assert shared("env")[0] == 0
+
+
+def test_a_stalled_cluster_is_not_called_down(shared, monkeypatch):
+    with stalled(list(shared.pids().values()), monkeypatch):
+        status = shared.document("status", code=69)
+        waited = shared.document("wait", "--timeout", "1ms", code=75)
+
+    assert (status["assessment"]["verdict"], status["gateway"]["state"]) == ("unknown", "silent")
+    assert "no leader answers" in waited["message"]
+
+
+def test_running_and_new_processes_log_after_their_logs_were_deleted(shell):
+    logs = shell.folder / ".cluster/logs"
+    shell.settled("n1")
+    delete_in_use(logs)
+
+    shell.document("add")
+
+    for name in ("n1", "n2", "supervisord"):
+        assert shell.document("logs", name)["logs"][0]["lines"]
+    shell.document("down")
+    (logs / "n2.log").unlink()
+    code, _, err = shell("logs")
+    assert (code, "there is no log of n2" in err) == (0, True)
+    assert shell("logs", "n2")[0] == 1
+
+
+def test_up_names_the_command_that_stops_the_cluster_with_its_ports(shell, tmp_path):
+    (tmp_path / "other").mkdir()
+    other = Shell(tmp_path / "other", YAML.replace("auto", str(shell.remembered()["base_port"])))
+
+    advice = other("up")[2].splitlines()[1].strip().partition("   ")[0]
+
+    assert other(*advice.split()[1:])[0] == 0
+    other.document("up")
 
 
 def test_a_dry_run_does_not_wait_for_a_paused_supervisord(shared, monkeypatch):

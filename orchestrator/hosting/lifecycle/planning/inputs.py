@@ -86,6 +86,8 @@ class Observed(msgspec.Struct, kw_only=True):
     """The folder of that program, if it is a cluster, such as the original of a copied folder."""
     used_ports: dict[str, str] = {}
     """Describes the needed ports that other programs use, by the setting that chooses them."""
+    other_runs: dict[str, list[str]] = {}
+    """The run ids of the other clusters that have those ports, by setting."""
     suggested_base_port: int = 0
     """A free ``base_port`` to suggest if the needed ports are in use."""
     unusable_addresses: dict[str, str] = {}

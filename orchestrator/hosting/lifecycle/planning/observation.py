@@ -24,7 +24,7 @@ from ...folder.paths import Paths
 from ...folder.state import MEMORY, NODE_NUMBERS, ClusterState, load, load_if_intact, new_record
 from ...guard import require_disposable, require_visible
 from ...membership.plan import next_names
-from ...processes.ports import is_free, is_used_by_others, other_cluster_at
+from ...processes.ports import is_free, is_used_by_others, other_cluster_at, other_runs_at
 from ...processes.process import processes_of_run
 from ...processes.runs import Run, run_in
 from ...supervision.gateway import check_certificate
@@ -191,6 +191,7 @@ def _observe_ports(paths: Paths, spec: Spec, seen: Observed, state: ClusterState
     for setting, ports in by_setting.items():
         if lines := describe_users(state.host, ports):
             seen.used_ports[setting] = "\n".join(lines)
+            seen.other_runs[setting] = other_runs_at([port for *_, port in ports], paths.run)
     if seen.used_ports:
         seen.suggested_base_port = free_base_port(paths, spec, len(grown.nodes))
         return

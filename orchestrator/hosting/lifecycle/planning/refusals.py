@@ -173,7 +173,9 @@ def _unusable_ports(request: Request, seen: Observed) -> Iterator[Refusal]:
             if seen.is_running and not seen.missing_bytes_for_move:
                 restart = full_restart(seen.state)
                 other_port = other_port._replace(commands=restart.commands, effect=restart.effect)
-        remedies = [Remedy(effect="end that program"), other_port]
+        stops = tuple(f"down --run {run_id}" for run_id in seen.other_runs.get(setting, ()))
+        effect = "stops that cluster; its data is kept, except with `durability: memory`"
+        remedies = [Remedy(stops, effect if stops else "end that program"), other_port]
         yield Refusal(reason, remedies, [setting], PortInUse)
     for setting, address in seen.unusable_addresses.items():
         yield Refusal(
