@@ -163,9 +163,11 @@ def test_a_write_in_doubt_when_its_session_ended_is_unknown(kind, store):
 
     store.trouble = die_and_end_the_session
     with serving(store, 2) as nodes, connected(kind, *nodes) as client:
-        with pytest.raises(SessionExpired):
+        with pytest.raises(SessionExpired, match=r"read before you write again$") as raised:
             client.incr("n")
 
+        assert raised.value.applied == "unknown"
+        assert "open another session" not in raised.value.reason  # The gateways print the reason.
         assert client.incr("n") == 2
 
 
