@@ -18,10 +18,11 @@ from ...verification.chaos.parser import read_scenario
 from ...verification.chaos.play.admission import admit, stated_settings, why_temporary
 from ...verification.chaos.play.cleanup import only_play, repair
 from ...verification.chaos.play.runner import play_scenario
+from ...verification.chaos.reporting.descriptions import describe_length
 from ...verification.chaos.reporting.printer import Printer, timeline
 from ...verification.chaos.reporting.results import Results, runs_beside
 from ...verification.chaos.runner import run_scenario
-from ...verification.chaos.scenario import SHIPPED, Scenario, find, plan, shipped
+from ...verification.chaos.scenario import SHIPPED, Scenario, find, foreseen, plan, shipped
 from ..command import CommandCall, argument, command, number, switch
 from ..connection_hints import how_to_get_page, page_address
 from ..registry import SUBCOMMANDS
@@ -64,10 +65,10 @@ def run_chaos(call: CommandCall) -> int:
 
     At the end, also after Ctrl-C, the scenario's faults are undone. No acknowledged write may be
     lost, and all operations must be linearizable. The results are kept in runs/. Exit codes: 0 no
-    guarantee was violated; 1 a guarantee was violated, the cluster did not recover, or an
-    expectation of the scenario was missed; 2 undecided, for example because no fault could be
-    injected; 64 there is no such scenario, or it can't be played; 75 another play is running; 78
-    the file has mistakes.
+    guarantee was violated; 1 a guarantee was violated, the cluster did not recover, a step
+    failed, or an expectation of the scenario was missed; 2 undecided, for example because no fault
+    could be injected; 64 there is no such scenario, or it can't be played; 75 another play is
+    running; 78 the file has mistakes.
 
     Examples:
         bin/cluster chaos list
@@ -151,13 +152,12 @@ def _list(call: CommandCall) -> int:
     scenarios = [read_scenario(SHIPPED / f"{name}.yaml") for name in shipped()]
     width = max(len(scenario.name) for scenario in scenarios)
     for scenario in scenarios:
-        seconds = f"{scenario.duration_ms / 1_000:g} s"
         uses = "run only" if why_temporary(scenario) else "run or play"
         if scenario.min_nodes:
             uses += f" on {scenario.min_nodes} or more nodes"
         call.console.say(
             f"{call.console.paint(scenario.name.ljust(width), 'bold')}  "
-            f"{counted(scenario.nodes, 'node')}, {seconds}; {uses}"
+            f"{counted(scenario.nodes, 'node')}, {describe_length(scenario)}; {uses}"
         )
         call.console.say(f"  {scenario.about}")
     call.console.say()
@@ -170,7 +170,7 @@ def _list(call: CommandCall) -> int:
                 "name": scenario.name,
                 "about": scenario.about,
                 "nodes": scenario.nodes,
-                "seconds": scenario.duration_ms / 1_000,
+                "seconds": scenario.seconds,
                 "playable": not why_temporary(scenario),
                 "file": str(SHIPPED / f"{scenario.name}.yaml"),
             }
@@ -188,7 +188,7 @@ def _show(call: CommandCall, file: Path, scenario: Scenario) -> int:
 
 
 def _dry_run(call: CommandCall, scenario: Scenario, seed: int) -> int:
-    planned = plan(scenario, seed)
+    planned = foreseen(scenario, plan(scenario, seed))
     call.console.say(
         f"{scenario.name}, seed {seed}: {counted(scenario.nodes, 'node')}; selectors are "
         "resolved when their step is executed"
@@ -199,10 +199,10 @@ def _dry_run(call: CommandCall, scenario: Scenario, seed: int) -> int:
         name=scenario.name,
         seed=seed,
         nodes=scenario.nodes,
-        seconds=scenario.duration_ms / 1_000,
+        seconds=scenario.seconds,
         timeline=[
             {
-                "at_s": planned_step.at_ms / 1_000,
+                "at_s": None if planned_step.step.follows else planned_step.at_ms / 1_000,
                 "action": planned_step.step.action,
                 "selector": planned_step.step.selector,
                 "for_s": None

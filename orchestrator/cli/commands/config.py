@@ -123,8 +123,9 @@ def _check_scenario(call: CommandCall, path: Path) -> int:
     from ...verification.chaos.parser import read_scenario
 
     scenario = read_scenario(path)
-    steps, seconds = len(scenario.steps), scenario.duration_ms / 1_000
-    what = f"{counted(steps, 'step')} on {counted(scenario.nodes, 'node')} in {seconds:g} s"
+    steps, seconds = len(scenario.steps), scenario.seconds
+    what = f"{counted(steps, 'step')} on {counted(scenario.nodes, 'node')}"
+    what += "" if seconds is None else f" in {seconds:g} s"
     call.console.say(f"{path.name} is valid: scenario {scenario.name}, {what}")
     call.console.document(
         file=str(path),

@@ -14,6 +14,7 @@ from ...hosting.lifecycle.cleanup import CleanupStack
 from ...hosting.lifecycle.disk_control import warn_of_delays
 from ...hosting.temporary import TemporaryCluster
 from ..report.report import Expectation, Run, write_report
+from .injection.agenda import Agenda
 from .injection.damaged_nodes import DamagedNodes
 from .injection.faults import HEAL_SECONDS_MAX, FaultInjector
 from .injection.record import Fault
@@ -78,7 +79,7 @@ class CommandFaults:
         """Return the exit code of the run, after :meth:`judge`. A failed command keeps its own."""
         if code != EXIT_OK:
             return code
-        if not all(expectation.met for expectation in self.expectations):
+        if self.coverage.failures or not all(expectation.met for expectation in self.expectations):
             return EXIT_CHECK_FAILED
         return EXIT_UNKNOWN if self.coverage.doubt else EXIT_OK
 
@@ -108,9 +109,8 @@ class CommandFaults:
             undoing.callback(faults.undo_all)
             drive(
                 faults,
-                plan(self._scenario, self._seed),
+                Agenda(self._scenario, plan(self._scenario, self._seed), self._commands),
                 began_ms=self._began_ms,
-                end_ms=self._scenario.duration_ms,
                 go_on=go_on,
                 notify=self._say,
             )
@@ -138,7 +138,9 @@ class CommandFaults:
 
     def _verdict(self) -> str:
         """Say what the run has tested."""
-        if self.coverage.doubt:
+        if self.coverage.failures:
+            tested = self.coverage.failure_sentence
+        elif self.coverage.doubt:
             tested = f"UNKNOWN: {self.coverage.doubt}."
         elif self.injected:
             verb = "was" if self.injected == 1 else "were"
@@ -178,9 +180,10 @@ class CommandFaults:
             OSError: the report can't be written.
         """
         ended_ms = time.monotonic() * 1_000
+        has_failed = code or self.coverage.failures
         run = Run(
             title=f"{self._scenario.name}, seed {self._seed}",
-            state="violated" if code else "unknown" if self.coverage.doubt else "ok",
+            state="violated" if has_failed else "unknown" if self.coverage.doubt else "ok",
             sentence=f"The command ended with exit code {code}. {self._verdict()}",
             about=self._scenario.about,
             expectations=self.expectations,

@@ -8,6 +8,8 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
 from raftcache.monitoring.health.links import cuts_between
 from raftcache.protocol.fault_rules import BANDWIDTH_MAX, DiskRule, FaultRule, kind_named
 from raftcache.settings import MIB
@@ -71,6 +73,7 @@ _EFFECTS_OF = {"link": EFFECTS, "disk": ("delay", "full")}
 FIRINGS_MAX = 1_000
 """The limit for all steps together. More executions suggest a mistake in `every`."""
 STEPS_MAX = 100
+DURATION_MS_MAX = 3_600_000
 NAME_CHARACTERS_MAX = 80
 CAPTION_CHARACTERS_MAX = 200
 ABOUT_CHARACTERS_MAX = 500
@@ -120,6 +123,10 @@ class _Reading(SpecReader):
         self.spec, self.shape = self._read_cluster(parts["cluster"])
         self.nodes = nodes or self._size_for(members)
         self._check_load()
+        _, steps = parts["steps"] or (None, None)
+        is_sequence = isinstance(steps, Sequence) and any(map(_follows, steps.items))
+        if is_sequence and "duration" not in plain:
+            self.values |= {"duration_ms": DURATION_MS_MAX, "is_open_ended": True}
         self.duration_ms: int = self.values.get("duration_ms", Scenario(name="").duration_ms)
         self._selectors: list[tuple[Mark, Step]] = []
         self.steps = self._read_steps(tree.mark, parts["steps"])
@@ -218,10 +225,20 @@ class _Reading(SpecReader):
         if len(node.items) > STEPS_MAX:
             self.problem(node.items[STEPS_MAX].mark, f"steps: more than {STEPS_MAX}")
             return []
-        steps = [step for item in node.items if (step := self._read_step(item)) is not None]
-        firings = sum(_firings(step, self.duration_ms) for step in steps)
+        steps: list[Step] = []
+        for above, item in zip([None, *node.items], node.items, strict=False):
+            if (step := self._read_step(item)) is None:
+                continue
+            if step.follows and isinstance(above, Mapping) and "every" in above.items:
+                what = "this step can't follow a step with `every`; add `at: 2s`, or move it up"
+                self.problem(item.mark, what)
+            else:
+                self._append(steps, step, item.mark)
+        # Without a duration, nobody knows yet how often an endless step runs.
+        known = [step for step in steps if not (step.is_endless and "is_open_ended" in self.values)]
+        firings = sum(_firings(step, self.duration_ms) for step in known)
         if firings > FIRINGS_MAX:
-            worst = max(steps, key=lambda step: _firings(step, self.duration_ms))
+            worst = max(known, key=lambda step: _firings(step, self.duration_ms))
             count = _firings(worst, self.duration_ms)
             self.problem(
                 Mark(worst.line, 1),
@@ -229,6 +246,19 @@ class _Reading(SpecReader):
                 f"at most {FIRINGS_MAX:,} in all",
             )
         return steps
+
+    def _append(self, steps: list[Step], step: Step, mark: Mark) -> None:
+        """Add a step. One that follows gets its earliest time, and the sequence of the last."""
+        if step.follows and steps:
+            above = steps[-1] = replace(steps[-1], sequence=steps[-1].sequence or len(steps))
+            step = replace(step, at_ms=above.first_ms + above.sleep_ms, sequence=above.sequence)
+        elif step.follows or step.sleep_ms:
+            step = replace(step, at_ms=step.at_ms or 0, sequence=len(steps) + 1)
+        if step.sleep_ms and step.first_ms < self.duration_ms <= step.first_ms + step.sleep_ms:
+            what = f"sleep: does not end before the run does, after {self.duration_ms / 1000:g} s"
+            cure = "" if self.duration_ms == DURATION_MS_MAX else ", or leave out `duration`"
+            self.problem(mark, f"{what}; shorten it{cure}")
+        steps.append(step)
 
     def _read_step(self, item: Node) -> Step | None:
         if not isinstance(item, Mapping):
@@ -250,6 +280,7 @@ class _Reading(SpecReader):
             line=item.mark.line,
             action=action,
             selector=selector,
+            follows=_follows(item),
             rule=rule if action == "link" else None,
             disk=disk if action == "disk" else None,
             **walk.values,
@@ -282,6 +313,10 @@ def _with_advice(problem: Problem, item: Mapping) -> Problem:
         return problem
     advice = f"if it belongs to the caption, {advise_quotes('say')}"
     return Problem(problem.mark, f"{problem.message}; {advice}")
+
+
+def _follows(item: Node) -> bool:
+    return isinstance(item, Mapping) and item.items.keys().isdisjoint({"at", "every"})
 
 
 def _actions_of(item: Mapping) -> list[str]:
@@ -341,7 +376,7 @@ def _selector_problem(step: Step, names: list[str]) -> str:
                 return "these groups have the same nodes, so nothing would be cut"
         elif step.rule is not None:
             plan_link(all_nodes, ends_of(selector), step.rule)
-        elif action not in {"add", "run"}:
+        elif action not in {"add", "run", "sleep"}:
             resolve([selector], all_nodes)
             if action == "isolate" and len(names) == 1:
                 return "a cluster of one node has no links"
@@ -360,8 +395,8 @@ def _step_problems(walk: SpecReader, item: Mapping, duration_ms: int) -> Iterato
     if len(actions) > 1:
         mark = item.items[actions[1]][0]
         yield Problem(mark, f"{' and '.join(actions)} in one step; use one step for each action")
-    if "at" not in item.items and "every" not in item.items and not walk.problems:
-        yield Problem(item.mark, "this step has no time; add `at: 2s` or `every: 5s`")
+    if "sleep" in values and "every_ms" in values:
+        yield Problem(marks["every_ms"], "every: no step can follow this sleep; remove the step")
     if actions and actions[0] in {*values, CAPTION_ONLY}:
         yield from _misplaced_settings(actions[0], marks)
         effects = _EFFECTS_OF.get(actions[0])
@@ -424,6 +459,10 @@ def _sizes(value: Scalar) -> tuple[int, int]:
     if not 1 <= low <= high <= MIB:
         raise ValueError(f"{value.text} is not allowed; use 1B to 1MiB, or a range as 16B-4KiB")
     return low, high
+
+
+def _sleep(value: Scalar) -> tuple[str, int]:
+    return value.text.strip(), quantity("1ms", "1h")(value)
 
 
 def _when(value: Scalar) -> bool:
@@ -537,6 +576,7 @@ _STEP: dict[str, Entry] = {
     "for": (quantity("1ms", "1h"), ("for_ms",)),
     "repeat": (integer(1, FIRINGS_MAX), ("repeat",)),
     **{action: (_selector(action), (action,)) for action in ACTIONS},
+    "sleep": (_sleep, ("sleep", "sleep_ms")),
     **_ACTION_SETTINGS,
     "when": (_when, ("when_ready",)),
     "say": (printable_text(1, CAPTION_CHARACTERS_MAX), ("caption",)),

@@ -26,6 +26,7 @@ from ..checker.check import Judgement as Verified
 from ..checker.check import judge as verify
 from ..checker.history import Header, History, Operation, Text
 from ..checker.linearizability import Budget
+from .injection.agenda import Agenda
 from .injection.damaged_nodes import DamagedNodes
 from .injection.faults import FaultInjector
 from .injection.record import Fault, whole_ms_now
@@ -51,7 +52,7 @@ from .reporting.html_report import write_chaos_report
 from .reporting.outages import find_windows, longest_gap_ms, record_starts
 from .reporting.printer import Printer
 from .reporting.results import Results
-from .scenario import CAPTION_ONLY, Scenario, plan, random_for_targets
+from .scenario import WITHOUT_EFFECT, Scenario, plan, random_for_targets
 
 AFTER_HEAL_SECONDS = 1.0
 """How long the load continues after the cluster has recovered."""
@@ -195,7 +196,7 @@ class ScenarioRun(ABC):
     def _go_on(self, load: Workload, now_ms: float) -> bool:
         load.check()
         self._commands.show_output()
-        self.observer.progress(load.recorder, now_ms / 1_000, self.scenario.duration_ms / 1_000)
+        self.observer.progress(load.recorder, now_ms / 1_000, self.scenario.seconds)
         return True
 
     def _time_healing(self, faults: FaultInjector) -> tuple[float | None, str]:
@@ -251,7 +252,7 @@ class ScenarioRun(ABC):
         find = partial(
             find_windows, began_ms=began_ms, ended_ms=ended_ms, unrecorded_ms=unrecorded_ms
         )
-        actions = [fault for fault in faults if fault.action != CAPTION_ONLY]
+        actions = [fault for fault in faults if fault.action not in WITHOUT_EFFECT]
         pauses_ms = load.recorder.pauses_ms if has_load else []
         judgement = self._judgement(verified, states, faults, heal_failure).excluding(pauses_ms)
         skipped = judgement.coverage.skipped
@@ -338,9 +339,8 @@ class _Run(ScenarioRun):
     def _drive(self, faults: FaultInjector, load: Workload) -> None:
         drive(
             faults,
-            plan(self.scenario, self.seed),
+            Agenda(self.scenario, plan(self.scenario, self.seed), self._commands),
             began_ms=self._log.zero_ms,
-            end_ms=self.scenario.duration_ms,
             go_on=partial(self._go_on, load),
             notify=self.observer.say,
         )

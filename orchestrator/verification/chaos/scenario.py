@@ -30,9 +30,10 @@ REPAIRS = {"start": "down", "resume": "paused", "heal": "all"}
 """Actions that end faults, each with its default selector."""
 ADMIN_ACTIONS = ("add", "remove", "transfer")
 """Changes of the members or of the leader. They are not undone."""
-ACTIONS = (*PROCESS_FAULTS, "restart", *RULE_FAULTS, *REPAIRS, *ADMIN_ACTIONS, "run")
+ACTIONS = (*PROCESS_FAULTS, "restart", *RULE_FAULTS, *REPAIRS, *ADMIN_ACTIONS, "run", "sleep")
 CAPTION_ONLY = "say"
 """In the place of the action of a step that has only a caption."""
+WITHOUT_EFFECT = (CAPTION_ONLY, "sleep")
 MIX = {"get": 4, "set": 3, "cas": 1, "incr": 2, "delete": 0}
 MIXED = ("ttl", "sliding", "bind", "expire", "delete_range", "txn", "fence")
 """Further operations and fields of ``set``, named as in the protocol. They use other keys."""
@@ -88,9 +89,16 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     """Its line in the scenario's file."""
     action: str
     selector: str
-    """The nodes; for ``add`` a name or a number of them; for ``run`` the command."""
+    """The nodes; for ``add`` a name or a number of them; for ``run`` the command; for ``sleep``
+    its time as it was written."""
     at_ms: int | None = None
-    """The time of the first execution, counted from the start of the load."""
+    """The time of the first execution, counted from the start of the load. For a step that
+    ``follows``, it is the earliest time, at which only the sleeps above it have taken any."""
+    follows: bool = False
+    """Whether the file gives it no time, so that it starts when the step above it has ended."""
+    sequence: int = 0
+    """The number that it shares with the steps that it follows or that follow it; 0: none."""
+    sleep_ms: int = 0
     every_ms: int | None = None
     jitter_ms: int = 0
     """Each periodic execution is earlier or later by a random time up to this."""
@@ -121,6 +129,11 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
         assert when is not None, "a step has `at` or `every`"
         return when
 
+    @property
+    def is_endless(self) -> bool:
+        """Whether it is repeated until the run ends."""
+        return self.every_ms is not None and self.repeat is None
+
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """What a run must stay within, besides the guarantees. None: no limit."""
@@ -143,6 +156,8 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     seed: int | None = None
     """None: each run draws a seed and prints it."""
     duration_ms: int = 30_000
+    is_open_ended: bool = False
+    """Whether it ends after its last step. ``duration_ms`` is then only a limit."""
     nodes: int = 3
     min_nodes: int | None = None
     """The smallest cluster for a play, if the file names one."""
@@ -153,6 +168,11 @@ class Scenario(msgspec.Struct, frozen=True, kw_only=True):
     expect: Limits = Limits()
     last_node: int = 0
     """The highest number that a node can get from the steps."""
+
+    @property
+    def seconds(self) -> float | None:
+        """The duration, if it is known before the run."""
+        return None if self.is_open_ended else self.duration_ms / 1_000
 
 
 def is_on_load(action: str, selector: str) -> bool:
@@ -208,6 +228,16 @@ def plan(scenario: Scenario, seed: int) -> list[ScheduledStep]:
         for at_ms in _times(step, scenario.duration_ms, rng)
     ]
     return sorted(planned, key=lambda planned_step: planned_step.at_ms)
+
+
+def foreseen(scenario: Scenario, planned: list[ScheduledStep]) -> list[ScheduledStep]:
+    """Return the executions that take place even if only sleeps and ``for`` take time."""
+    if not scenario.is_open_ended:
+        return planned
+    finite = [due for due in planned if not due.step.is_endless]
+    ends_ms = [due.at_ms + (due.step.for_ms or due.step.sleep_ms) for due in finite]
+    last_ms = max(ends_ms, default=0)
+    return [due for due in planned if due.at_ms <= last_ms]
 
 
 def random_for_targets(seed: int) -> random.Random:

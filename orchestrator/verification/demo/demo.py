@@ -88,7 +88,9 @@ class DemoPrinter(Printer):
             self.say("the states of all nodes were compared", Rules.SAFETY)
         super().report(results)
 
-    def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
+    def progress(
+        self, recorder: HistoryRecorder, seconds: float, total_seconds: float | None
+    ) -> None:
         """Print nothing: the demo is short."""
 
     def _is_repeated(self, line: Line, term: object) -> bool:

@@ -89,6 +89,19 @@ def test_the_longest_outage_has_its_label(browser, tmp_path: Path, width: int) -
     assert "8 ms" not in labels
 
 
+def test_a_jump_to_the_time_axis_shows_the_nodes(browser, tmp_path: Path) -> None:
+    clients = [f"{kind}{number}" for kind in ("c", "final") for number in range(1, 61)]
+    reads = [op(client, "get", 2_900, 2_901) for client in clients]
+    shown = recorded(reads, faults=[Fault(1_500, 1_600, "kill n1")], blamed=reads[-1:])
+
+    with opened(browser, tmp_path, shown) as tab:
+        tab.locator("#faults button").click()
+        tab.wait_for_function("Math.abs(canvas.getBoundingClientRect().top) < 1")
+        labels = {label["text"] for label in tab.evaluate("drawn")}
+
+    assert {label for label in labels if "final" in label} == {"final reads", "final60"}
+
+
 def test_a_period_that_was_not_recorded_is_labelled(browser, tmp_path: Path) -> None:
     shown = recorded([op("c1", "set a", 1_001, 1_002, rev=1)], unrecorded_ms=[(1_500, 2_500)])
 

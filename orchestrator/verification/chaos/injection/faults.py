@@ -45,9 +45,9 @@ from ....hosting.membership.commands import begin, try_resolve_interrupted
 from ....progress import polling
 from ..scenario import (
     ADMIN_ACTIONS,
-    CAPTION_ONLY,
     FAULTS,
     RULE_FAULTS,
+    WITHOUT_EFFECT,
     ScheduledStep,
     Step,
     is_on_load,
@@ -153,7 +153,7 @@ class FaultInjector:
             if is_on_load(step.action, step.selector):
                 with self._lock:
                     choose_from_pool(fault, self._pools.get(step.selector), self.faults)
-            elif step.action != CAPTION_ONLY:
+            elif step.action not in WITHOUT_EFFECT:
                 view = None if wait is None else wait.view
                 link = choose_nodes(self.paths, fault, step, self._rng, view)
                 fault.skipped = fault.skipped or self._find_objection(fault, link)
@@ -169,17 +169,18 @@ class FaultInjector:
             elif step.action == "run":
                 self._run(step.selector)
                 self._report(fault)
-            elif step.action == CAPTION_ONLY:
+            elif step.action in WITHOUT_EFFECT:
                 self._report(fault)
             else:
                 self._repair(fault)
         return fault
 
-    def skip(self, planned: ScheduledStep, reason: str, wait: Wait | None = None) -> None:
+    def skip(self, planned: ScheduledStep, reason: str, wait: Wait | None = None) -> Fault:
         """Record a step that is not executed."""
         fault = self._new_fault(planned, wait)
         fault.skipped = reason
         self._after(fault)
+        return fault
 
     def overdue(self, planned: ScheduledStep) -> list[Fault]:
         """Return the faults that were planned to end before a step, but began late."""

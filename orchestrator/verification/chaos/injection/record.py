@@ -65,9 +65,11 @@ class Fault(msgspec.Struct, kw_only=True):
     """Whether a fault of links leaves the leader without a majority."""
     skipped: str = ""
     """Why the step was skipped; empty: it was not."""
+    failure: str = ""
+    """Why the step has ended its sequence early; empty: it has not."""
     is_redundant: bool = False
-    """Whether it has changed nothing: a transfer to the leader, or a fault whose effects other
-    faults have had for as long as it has lasted."""
+    """Whether it has changed nothing: a transfer to the leader, a repair that has found nothing to
+    repair, or a fault whose effects other faults have had for as long as it has lasted."""
     waited_ms: int = 0
     """How long the step was postponed until the cluster was ready."""
     waited_for: str = ""
@@ -95,7 +97,8 @@ class Fault(msgspec.Struct, kw_only=True):
     starting_until_ms: float | None = None
     """Until when one of them was still starting."""
     done_ms: float | None = None
-    """When a change of the members or of the leader was complete."""
+    """When a change of the members or of the leader was complete, or a command or a sleep of a
+    sequence has ended."""
 
     @property
     def until_ms(self) -> float:

@@ -5,8 +5,7 @@ distance from it. Faults that are in force still end after their time.
 """
 
 import time
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import closing
 
 from raftcache.common.text.names import join_names
@@ -20,15 +19,14 @@ from ....hosting.access import observe, prober_of
 from ....hosting.folder.fault_file import FaultFile
 from ....hosting.folder.state import load_existing
 from ..scenario import ScheduledStep
+from .agenda import ANNOUNCE_MS, WAIT_MS_MAX, Agenda
 from .faults import FaultInjector
-from .record import Wait, whole_ms_now
+from .record import Fault, Wait, whole_ms_now
 
-WAIT_MS_MAX = 30_000
-"""How long a step waits for the cluster, unless there is an election. After that, it is skipped."""
 ALL_WAITS_MS = 60_000
 """All waits of a run together may take this much longer than its duration."""
-ANNOUNCE_MS = 2_000
-"""A longer wait is announced, because the run seems to stand still."""
+AFTER_LAST_STEP_MS = 1_000
+"""How long a scenario that ends after its last step lets the load see the effect of that step."""
 _TURN_SECONDS = 0.1
 _POLL_SECONDS = 0.05
 
@@ -46,43 +44,47 @@ class Readiness:
 
 def drive(
     faults: FaultInjector,
-    planned: Sequence[ScheduledStep],
+    agenda: Agenda,
     *,
     began_ms: float,
-    end_ms: float,
     go_on: Callable[[float], bool],
     notify: Callable[[str], None],
     readiness: Readiness | None = None,
 ) -> None:
-    """Execute each step at its time, and undo faults, until the scenario's time is ``end_ms``.
+    """Execute each step at its time or in its turn, and undo faults, until the scenario ends.
 
-    ``go_on`` is called about ten times a second with that time; False ends the run. ``notify``
-    is told what a step waits for, if that takes long.
+    ``go_on`` is called about ten times a second with the scenario's time; False ends the run.
+    ``notify`` is told what a step waits for, if that takes long.
     Steps that were due, but that earlier steps delayed until then, are recorded as skipped.
     """
     readiness = readiness or Readiness()
-    waiting = deque(planned)
+    end_ms = agenda.scenario.duration_ms
     waited_ms = 0
+    busy_ms = 0.0
     with faults.undoing_in_time():
         while (now_ms := whole_ms_now() - began_ms - waited_ms) < end_ms and go_on(now_ms):
             faults.check()
-            next_ms = waiting[0].at_ms if waiting else end_ms
-            if now_ms < next_ms:
+            if not agenda.is_finished(faults):
+                busy_ms = now_ms
+            elif now_ms >= busy_ms + AFTER_LAST_STEP_MS:
+                return
+            agenda.poll(faults, notify)
+            due = agenda.find_free()
+            if due is None or now_ms < due.at_ms:
+                next_ms = end_ms if due is None else due.at_ms
                 wake_ms = whole_ms_now() + min(next_ms - now_ms, _TURN_SECONDS * 1_000)
                 faults.repair_damage()
                 time.sleep(max(0, wake_ms - whole_ms_now()) / 1_000)
                 continue
-            due = waiting.popleft()
             left_ms = end_ms + ALL_WAITS_MS * readiness.patience - waited_ms
-            wait_ms = _execute(
-                faults, due, readiness, lambda: go_on(now_ms), notify, left_ms=left_ms
-            )
-            if wait_ms is None:
+            agenda.take(due)
+            done = _execute(faults, due, readiness, lambda: go_on(now_ms), notify, left_ms=left_ms)
+            if done is None:
                 return
-            waited_ms += wait_ms
-    for late in waiting:
-        if late.at_ms <= now_ms:
-            faults.skip(late, "the run ended before its turn")
+            agenda.follow(faults, due.step, done)
+            moved_ms = done.waited_ms if due.step.when_ready else min(done.waited_ms, left_ms)
+            waited_ms += int(max(0, moved_ms))
+    agenda.close(faults, now_ms)
 
 
 def _execute(
@@ -93,25 +95,23 @@ def _execute(
     notify: Callable[[str], None],
     *,
     left_ms: float,
-) -> int | None:
-    """Execute or skip a step; return how long it has waited, or None if the run has ended.
+) -> Fault | None:
+    """Execute or skip a step; return its record, or None if the run has ended.
 
     ``left_ms`` is what is left of the time for all waits.
     """
     if not due.step.when_ready:
-        return int(min(faults.fire(due).waited_ms, max(0, left_ms)))
+        return faults.fire(due)
     limit_ms = min(WAIT_MS_MAX * readiness.patience, left_ms)
     wait = await_ready(faults, due, readiness, go_on, notify, limit_ms=limit_ms)
     if wait is None:
         return None
     if wait.view is None and limit_ms == left_ms:
         why = f"it needed {wait.reason}, but the time for all waits of the run was used up"
-        faults.skip(due, why, wait)
-    elif wait.view is None:
-        faults.skip(due, f"it waited {wait.ms / 1_000:.0f} s for {wait.reason}", wait)
-    else:
-        faults.fire(due, wait)
-    return wait.ms
+        return faults.skip(due, why, wait)
+    if wait.view is None:
+        return faults.skip(due, f"it waited {wait.ms / 1_000:.0f} s for {wait.reason}", wait)
+    return faults.fire(due, wait)
 
 
 def await_ready(

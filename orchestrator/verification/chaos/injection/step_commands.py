@@ -21,7 +21,7 @@ from ....progress import polling
 from ...report.report import Expectation, without_terminal_codes
 
 END_SECONDS_MAX = 60.0
-"""How long the commands may go on after the last step."""
+"""How long the commands may go on after the last step, and how long a sequence waits for one."""
 FAILURE_LINES = 10
 """How many lines of a failed command are shown with the verdict."""
 SHOWN_LINES_MAX = 100
@@ -41,7 +41,7 @@ def is_success(expectation: Expectation) -> bool:
 
 
 @dataclass(slots=True)
-class _Command:
+class Command:
     """A command that was started, and the file with its output."""
 
     text: str
@@ -49,6 +49,14 @@ class _Command:
     file: IO[bytes]
     shown_bytes: int = 0
     shown_lines: int = 0
+    was_killed: bool = False
+
+    def kill(self) -> None:
+        """Kill what is left of the command and its children."""
+        self.was_killed |= self.process.poll() is None
+        with suppress(ProcessLookupError, PermissionError):  # macOS: only zombies are left
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
 
     def take_new_lines(self) -> list[str]:
         """Return the complete lines since the last call, up to a limit for the whole output."""
@@ -78,8 +86,9 @@ class StepCommands:
         self.expectations: list[Expectation] = []
         self.output = ""
         """The end of what they have printed, failed commands last; complete after :meth:`close`."""
-        self._running: list[_Command] = []
-        self._named: _Command | None = None
+        self._running: list[Command] = []
+        self.latest: Command | None = None
+        self._named: Command | None = None
         """The command that was named last, by its step or above its output."""
 
     def start(self, command: str, environment: Mapping[str, str]) -> None:
@@ -93,7 +102,7 @@ class StepCommands:
             stderr=file,
             start_new_session=True,
         )
-        self._named = _Command(command, process, file)
+        self.latest = self._named = Command(command, process, file)
         self._running.append(self._named)
 
     def show_output(self) -> None:
@@ -118,12 +127,9 @@ class StepCommands:
         running, self._running = self._running, []
         passed = failed = ""
         for command in running:
-            process, file = command.process, command.file
-            code = process.poll()
-            with suppress(ProcessLookupError, PermissionError):  # macOS: only zombies are left
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-            with file:
+            command.kill()
+            code = None if command.was_killed else command.process.returncode
+            with command.file as file:
                 file.seek(max(0, os.fstat(file.fileno()).st_size - KEPT_BYTES))
                 printed = file.read().decode(errors="replace")
             entry = f"$ {command.text}\n{printed.rstrip()}".rstrip() + "\n"

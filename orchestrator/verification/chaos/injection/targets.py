@@ -13,7 +13,7 @@ from ....hosting.folder.paths import Paths
 from ....hosting.folder.state import load_existing, update_state
 from ....hosting.lifecycle.process_faults import accepts_fault
 from ....hosting.selection import LEADER_SECONDS_MAX, observe_for_selectors
-from ..scenario import LINK_FAULTS, PROCESS_FAULTS, Step
+from ..scenario import LINK_FAULTS, PROCESS_FAULTS, REPAIRS, Step
 from .link_steps import cuts_off_leader, plan
 from .process_pool import ProcessPool
 from .record import Fault, whole_ms_now
@@ -94,6 +94,7 @@ def _choose(
         names = [name for name in names if name != nodes.leader] or names
     fault.targets = [name for name in names if _fits(paths, step.action, view.node(name))]
     if not fault.targets:
+        fault.is_redundant = step.action in REPAIRS
         states = ", ".join(f"{name} is {view.node(name).state}" for name in names)
         raise UsageError(states or f"no node is {step.selector} now")
     return None

@@ -18,16 +18,29 @@ def stretch(
     planned: Sequence[ScheduledStep], end_ms: int, extra_ms: int
 ) -> tuple[list[ScheduledStep], int]:
     """Return the steps and the end with more time after each fault, in the same order."""
-    faults_ms = sorted({due.at_ms for due in planned if due.step.action in FAULTS})
+    faults = [due for due in planned if due.step.action in FAULTS]
+    timed_ms = {due.at_ms for due in faults if not due.step.follows}  # These may strike together.
+    faults_ms = sorted([*timed_ms, *(due.at_ms for due in faults if due.step.follows)])
 
     def later(at_ms: int) -> int:
         return at_ms + extra_ms * bisect_left(faults_ms, at_ms)
 
     def stretched(due: ScheduledStep) -> ScheduledStep:
         for_ms = due.step.for_ms and later(due.at_ms + due.step.for_ms) - later(due.at_ms)
-        return ScheduledStep(later(due.at_ms), replace(due.step, for_ms=for_ms))
+        sleep_ms = later(due.at_ms + due.step.sleep_ms) - later(due.at_ms)
+        return ScheduledStep(later(due.at_ms), replace(due.step, for_ms=for_ms, sleep_ms=sleep_ms))
 
     return list(map(stretched, planned)), later(end_ms)
+
+
+def without_sleeps(planned: Sequence[ScheduledStep]) -> list[ScheduledStep]:
+    """Return the steps for a presenter, who sets the pace. Only the captions of sleeps stay."""
+
+    def awake(due: ScheduledStep) -> ScheduledStep:
+        caption = replace(due.step, action=CAPTION_ONLY, selector="", sleep_ms=0)
+        return replace(due, step=caption) if due.step.sleep_ms else due
+
+    return [awake(due) for due in planned if due.step.caption or not due.step.sleep_ms]
 
 
 def find_next(

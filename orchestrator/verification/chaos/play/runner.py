@@ -24,7 +24,7 @@ from raftcache.errors import OverQuota
 from raftcache.gateway.access.token_file import TokenFile
 from raftcache.monitoring.play import PlayState
 
-from ....display import counted
+from ....display import counted, shorten
 from ....errors import NoCluster, NoQuorum, OrchestratorError, TryAgain, UsageError
 from ....files import DiskFull, write_private
 from ....hosting.cluster import Cluster
@@ -39,9 +39,10 @@ from ...checker.history import UNCHANGING, History, Text
 from ...checker.linearizability import Verdict
 from ...checker.projection import by_key
 from ...checker.simplify import simplify
+from ..injection.agenda import WAIT_MS_MAX, Agenda
 from ..injection.faults import FOLLOW_SECONDS, FaultInjector
 from ..injection.record import Fault, Wait
-from ..injection.schedule import WAIT_MS_MAX, await_ready, drive
+from ..injection.schedule import await_ready, drive
 from ..load.redis_operations import PREFIX as REDIS_PREFIX
 from ..load.workload import Workload
 from ..reporting import results as files
@@ -51,11 +52,11 @@ from ..reporting.outages import Window
 from ..reporting.printer import Printer
 from ..reporting.results import Results
 from ..runner import ScenarioRun
-from ..scenario import CAPTION_ONLY, Scenario, ScheduledStep, plan, random_for_targets
+from ..scenario import CAPTION_ONLY, Scenario, ScheduledStep, foreseen, plan, random_for_targets
 from .cleanup import KEY_PREFIX, delete_keys, publish, repair, undo_listed_faults
 from .interference import ChangeWatch
 from .own_faults import OWNER, PlayInjector, PlayReadiness
-from .pace import describe_next, find_next, read_enter, stretch
+from .pace import describe_next, find_next, read_enter, stretch, without_sleeps
 
 RECORDED_SECONDS = 10.0
 """How long the load is recorded during a wait for Enter. That bounds the memory of a lecture."""
@@ -109,9 +110,11 @@ class _Play(ScenarioRun):
         self._password = password or owner_token(paths, state) or ""
         timeout_ms = round(state.slowness * Spec().election_timeout_max_ms)
         self._extra_ms = SLOW_ELECTIONS * timeout_ms if state.slow > 1 else 0
-        self._planned, end_ms = stretch(plan(scenario, seed), scenario.duration_ms, self._extra_ms)
+        planned, end_ms = stretch(plan(scenario, seed), scenario.duration_ms, self._extra_ms)
         self.scenario = replace(scenario, duration_ms=end_ms)
         self._readiness = PlayReadiness(paths)
+        planned, steps = self._choose_steps(planned)
+        self._agenda = Agenda(self.scenario, planned, self._commands, self._readiness.patience)
         self._faults: list[Fault] = []
         self._recovered: dict[str, str] | None = None
         """The endpoints of the nodes that have caught up; None until they were waited for."""
@@ -129,8 +132,8 @@ class _Play(ScenarioRun):
             process=process,
             run_id=state.run_id,
             caption=scenario.about,
-            steps=len(self._planned),
-            next_step=describe_next(find_next(self._planned, [])),
+            steps=steps,
+            next_step=describe_next(find_next(planned, [])),
             prefix=load.prefix if load.clients else "",
         )
 
@@ -168,6 +171,10 @@ class _Play(ScenarioRun):
             )
         return results
 
+    def _choose_steps(self, planned: list[ScheduledStep]) -> tuple[list[ScheduledStep], int]:
+        """Return the steps that may be played, and how many of them are certain."""
+        return planned, len(foreseen(self.scenario, planned))
+
     def _with_other_causes(self, window: Window) -> Window:
         cause = window.cause or "no fault of the scenario was near"
         if any(0 <= at_s - window.begin_s <= window.ms / 1_000 for at_s in self._full_s):
@@ -176,7 +183,10 @@ class _Play(ScenarioRun):
 
     def _public_sentence(self, results: Results) -> str:
         """Return the verdict for the page, without the commands, which may have secrets."""
-        sentence = " ".join([*results.missed, results.judgement.sentence])
+        parts = [*results.missed, results.judgement.sentence]
+        sentence = " ".join(reversed(parts) if results.judgement.coverage.failures else parts)
+        for step in self.scenario.steps:
+            sentence = sentence.replace(f"the step `run {shorten(step.selector)}`", "the command")
         for expectation in self._commands.expectations:
             sentence = sentence.replace(expectation.name, "the exit code of a command")
         return sentence
@@ -212,16 +222,24 @@ class _Play(ScenarioRun):
             publish(self._paths, self._published)
 
     def _on_fault(self, fault: Fault) -> None:
-        next_step = describe_next(find_next(self._planned, self._faults))
+        next_step = describe_next(find_next(self._agenda.planned, self._faults))
         if not fault.skipped and fault.undone_ms is None and ends_leadership(fault):
             self._publish(leader_lost_ms=fault.at_ms)
         if fault.undone_ms is not None:
             self._publish(step=describe_end(fault), next_step=next_step)
         else:
             step = {"run": "run a command", CAPTION_ONLY: "a caption"}.get(fault.action)
-            step = step or describe(fault)
-            caption = "" if fault.skipped else fault.caption
-            self._publish(number=fault.number, step=step, caption=caption, next_step=next_step)
+            if step and fault.skipped:
+                step += f": skipped, {fault.skipped}"
+            # A sleep leaves time to read the caption above it.
+            caption = fault.caption or (self._published.caption if fault.action == "sleep" else "")
+            self._publish(
+                number=fault.number,
+                steps=max(self._published.steps, fault.number),
+                step=step or describe(fault),
+                caption="" if fault.skipped else caption,
+                next_step=next_step,
+            )
         self.observer.fault(fault)
 
     def _start_injector(self, _undoing: CleanupStack, /) -> FaultInjector:
@@ -242,9 +260,8 @@ class _Play(ScenarioRun):
             self.observer.say(f"slow motion: each fault gets {self._extra_ms / 1_000:g} s more")
         drive(
             faults,
-            self._planned,
+            self._agenda,
             began_ms=self._log.zero_ms,
-            end_ms=self.scenario.duration_ms,
             go_on=lambda now_ms: self._require_same_run() and self._go_on(load, now_ms),
             notify=self.observer.say,
             readiness=self._readiness,
@@ -318,6 +335,10 @@ class _SteppedPlay(_Play):
     _is_typed_ahead = False
     """Whether the Enter for the next step has been read already."""
 
+    def _choose_steps(self, planned: list[ScheduledStep]) -> tuple[list[ScheduledStep], int]:
+        planned = without_sleeps(foreseen(self.scenario, planned))
+        return planned, len(planned)
+
     def _drive(self, faults: FaultInjector, load: Workload) -> None:
         def go_on() -> bool:
             load.check()
@@ -334,17 +355,34 @@ class _SteppedPlay(_Play):
                 if isinstance(upcoming, Fault):
                     faults.undo(upcoming)
                     continue
-                faults.fire(replace(upcoming, step=replace(upcoming.step, for_ms=None)), wait)
-                if upcoming.step.action == "run":
-                    self._commands.wait(go_on, COMMAND_SECONDS)
+                self._execute(faults, upcoming, wait, go_on)
         if self._published.caption and self._faults and self._faults[-1].undone_ms is None:
             with suppress(UsageError):  # Nothing depends on further input.
                 read_enter(LAST_CAPTION_SECONDS)
 
+    def _execute(
+        self,
+        faults: FaultInjector,
+        due: ScheduledStep,
+        wait: Wait | None,
+        go_on: Callable[[], bool],
+    ) -> None:
+        """Execute a step, and hold back the next prompt until it has ended."""
+        agenda, step = self._agenda, due.step
+        agenda.take(due)
+        agenda.follow(
+            faults, step, faults.fire(replace(due, step=replace(step, for_ms=None)), wait)
+        )
+        while agenda.is_busy and go_on():
+            time.sleep(FOLLOW_SECONDS)
+            agenda.poll(faults, self.observer.say)
+        if step.action == "run" and not step.sequence:
+            self._commands.wait(go_on, COMMAND_SECONDS)
+
     def _find_next(self) -> ScheduledStep | Fault | None:
         has_cuts = FaultFile(self._paths).faults.owned_by(OWNER).link_state().cuts
         is_blocked = bool(has_cuts or self.cluster.status().obstacle())
-        return find_next(self._planned, self._faults, is_blocked=is_blocked)
+        return find_next(self._agenda.planned, self._faults, is_blocked=is_blocked)
 
     @contextmanager
     def _waiting(self, load: Workload, go_on: Callable[[], bool]) -> Iterator[Callable[[], bool]]:

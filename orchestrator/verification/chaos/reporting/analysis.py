@@ -24,6 +24,7 @@ from ..jobs.job_load import JobVerdict
 from ..jobs.queue_load import QueueVerdict
 from ..load.near_load import NearVerdict
 from ..scenario import ACTIONS, ADMIN_ACTIONS, FAULTS, Limits, ScheduledStep
+from .descriptions import name_step
 
 STATES_SECONDS_MAX = 5.0
 _POLL_SECONDS = 0.05
@@ -46,6 +47,13 @@ class Coverage(msgspec.Struct, frozen=True):
     """Why the run has tested nothing; empty if it has, or if the scenario has no steps."""
     injected: int = 0
     """The number of faults and of changes of the members or the leader."""
+    failures: tuple[str, ...] = ()
+    """The steps that have ended their sequences early, each with its reason."""
+
+    @property
+    def failure_sentence(self) -> str:
+        """The failed steps in words; empty if there are none."""
+        return f"FAILED: {'; '.join(self.failures)}." if self.failures else ""
 
     @property
     def sentence(self) -> str:
@@ -62,7 +70,7 @@ def coverage_of(planned: Sequence[ScheduledStep], faults: Sequence[Fault], run: 
     members or the leader, or else any step but `heal`, which is executed even without a fault.
     """
     doubt = ""
-    for actions in (FAULTS, ADMIN_ACTIONS, set(ACTIONS) - {"heal"}):
+    for actions in (FAULTS, ADMIN_ACTIONS, set(ACTIONS) - {"heal", "sleep"}):
         first = next((due for due in planned if due.step.action in actions), None)
         if first is None:
             continue
@@ -75,7 +83,9 @@ def coverage_of(planned: Sequence[ScheduledStep], faults: Sequence[Fault], run: 
             doubt = "no fault was injected: all were skipped or changed nothing"
         break
     skipped = sum(bool(fault.skipped) for fault in faults)
-    return Coverage(len(faults), skipped, doubt, count_injected(faults))
+    failures = tuple(f"{name_step(fault)}: {fault.failure}" for fault in faults if fault.failure)
+    doubt = "" if failures else doubt  # A failure explains why no fault has followed.
+    return Coverage(len(faults), skipped, doubt, count_injected(faults), failures)
 
 
 def count_injected(faults: Iterable[Fault]) -> int:
@@ -88,7 +98,7 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
     """The verdict and its reasons."""
 
     verdict: str
-    """``ok``, ``violated`` or ``unknown``."""
+    """``ok``, ``violated`` or ``unknown``. A failed step counts as ``violated``."""
     violations: list[str]
     doubts: list[str]
     """Checks that could not be completed."""
@@ -119,7 +129,7 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
         if self.unrecorded_s:
             waits = f"{self.unrecorded_s:,.1f} s of waits"
             parts.insert(1, f"This excludes {waits}, in which the load was not recorded.")
-        return " ".join(filter(None, parts))
+        return " ".join(filter(None, [self.coverage.failure_sentence, *parts]))
 
     def excluding(self, pauses_ms: Iterable[tuple[float, float]]) -> "Judgement":
         """Return the judgement of a load that was not recorded in these periods."""
@@ -128,7 +138,7 @@ class Judgement(msgspec.Struct, frozen=True, kw_only=True):
 
     def with_doubts(self, doubts: Sequence[str]) -> "Judgement":
         """Return the judgement after further checks could not be completed."""
-        verdict = "unknown" if doubts and not self.violations else self.verdict
+        verdict = "unknown" if doubts and self.verdict == "ok" else self.verdict
         return msgspec.structs.replace(self, verdict=verdict, doubts=[*doubts, *self.doubts])
 
     def _findings(self) -> str:
@@ -207,7 +217,7 @@ def judge(
     if has_load and not writes.acknowledged:
         doubts.append("no write was acknowledged, so none could be lost")
     return Judgement(
-        verdict="violated" if violations else "unknown" if doubts else "ok",
+        verdict="violated" if violations or coverage.failures else "unknown" if doubts else "ok",
         violations=violations,
         doubts=doubts,
         linearizable=(checked.verdict if has_load else Verdict.UNKNOWN).value,

@@ -9,7 +9,7 @@ from raftcache.protocol.fault_rules import DiskRule
 from ....admin.cluster import PAUSED, UP
 from ....display import shorten
 from ..injection.record import Fault
-from ..scenario import CAPTION_ONLY, RULE_FAULTS
+from ..scenario import CAPTION_ONLY, RULE_FAULTS, Scenario
 
 
 def describe(fault: Fault) -> str:
@@ -18,8 +18,8 @@ def describe(fault: Fault) -> str:
         return f"{fault.action} {fault.selector}".rstrip() + f": skipped, {fault.skipped}"
     if fault.action == CAPTION_ONLY:
         return fault.action
-    if fault.action == "run":
-        return f"run {shorten(fault.selector)}"
+    if fault.action in {"run", "sleep"}:
+        return f"{fault.action} {shorten(fault.selector)}"
     targets = ", ".join(fault.targets) or "no node"
     if fault.action == "transfer" and fault.is_redundant:
         return f"transfer to {targets}, which leads already"
@@ -34,6 +34,16 @@ def describe(fault: Fault) -> str:
     if fault.disk is not None:
         return f"disk {targets}: {describe_disk(fault.disk)}{role}"
     return f"{fault.action} {fault.words or targets}{role}"
+
+
+def name_step(fault: Fault) -> str:
+    """Return how a verdict refers to a step of the file."""
+    return f"the step `{f'{fault.action} {shorten(fault.selector)}'.rstrip()}` in line {fault.line}"
+
+
+def describe_length(scenario: Scenario) -> str:
+    """Return how long a scenario lasts, in words."""
+    return "until its last step" if scenario.seconds is None else f"{scenario.seconds:g} s"
 
 
 def describe_disk(rule: DiskRule | None) -> str:

@@ -25,7 +25,14 @@ from ..injection.step_commands import is_success
 from ..load.recording import HistoryRecorder
 from ..scenario import CAPTION_ONLY, REVERSIBLE_FAULTS, Scenario, ScheduledStep
 from .analysis import Judgement, describe_expectation, quote_output
-from .descriptions import describe, describe_disk, describe_end, describe_wait, is_end_news
+from .descriptions import (
+    describe,
+    describe_disk,
+    describe_end,
+    describe_length,
+    describe_wait,
+    is_end_news,
+)
 from .html_report import REPORT, faults_of_report
 from .results import COMMANDS_LOG, WIDTH, Results, summary_row, summary_rows
 
@@ -70,7 +77,7 @@ class Printer:
         head = f"{scenario.name}, seed {seed}"
         self._has_load = bool(load.clients)
         clients = f"{counted(load.clients, 'client')}, {rate}" if load.clients else "no load"
-        what = f"{counted(scenario.nodes, 'node')}, {clients}, {scenario.duration_ms / 1_000:g} s"
+        what = f"{counted(scenario.nodes, 'node')}, {clients}, {describe_length(scenario)}"
         self._print([self._paint(head, "bold") + f": {what}"])
         self._print(
             textwrap.wrap(scenario.about, WIDTH - 2, initial_indent="  ", subsequent_indent="  ")
@@ -112,7 +119,7 @@ class Printer:
         step = describe(fault)
         if not caption:
             names = {",".join(fault.targets), fault.words}
-            is_plain = fault.action in {"add", "run"} or fault.selector in names
+            is_plain = fault.action in {"add", "run", "sleep"} or fault.selector in names
             return self._wrap(step if is_plain else f"{step}  [{fault.selector}]", "bold")
         head, tail = self._wrap(f"{step}:", "bold"), self._wrap(caption, "cyan")
         fits = len(f"{step}: {caption}") <= WIDTH - _INDENT
@@ -154,14 +161,16 @@ class Printer:
             del self._waiting[:count]
             self._print(due)
 
-    def progress(self, recorder: HistoryRecorder, seconds: float, total_seconds: float) -> None:
+    def progress(
+        self, recorder: HistoryRecorder, seconds: float, total_seconds: float | None
+    ) -> None:
         """Print the progress from time to time; called about ten times a second."""
         every = _PROGRESS_SECONDS_TERMINAL if self._terminal else _PROGRESS_SECONDS_FILE
         now = time.monotonic()
         if now - self._progress_at < every:
             return
         self._progress_at = now
-        text = f"{seconds:7.1f} s  of {total_seconds:g} s"
+        text = f"{seconds:7.1f} s" + (f"  of {total_seconds:g} s" if total_seconds else "")
         if self._has_load:
             text += f": {recorder.acknowledged:,} writes acknowledged, {recorder.unknown:,} unknown"
         with self._lock:
@@ -189,7 +198,7 @@ class Printer:
         parts = [judgement.sentence]
         if len(judgement.violations) > 1:
             parts = ["VIOLATED:", *(f"- {violation}" for violation in judgement.violations)]
-            parts.append(judgement.coverage.sentence)
+            parts += [judgement.coverage.failure_sentence, judgement.coverage.sentence]
         lines = [
             line
             for part in parts
@@ -240,12 +249,18 @@ class Printer:
 
 
 def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
-    """Return the steps with their times, for ``--dry-run``."""
-    lines = []
-    for planned_step in planned:
+    """Return the steps with their times, for ``--dry-run``. Sequences stay together."""
+    lines: list[str] = []
+    began = {due.step.sequence: at for at, due in reversed(list(enumerate(planned)))}
+    places = [
+        began[due.step.sequence] if due.step.sequence else at for at, due in enumerate(planned)
+    ]
+    for _, planned_step in sorted(zip(places, planned, strict=True), key=itemgetter(0)):
         step = planned_step.step
         until = ""
-        if step.for_ms is not None:
+        if step.for_ms is not None and step.follows:
+            until = f"   undone after {step.for_ms / 1_000:.2f} s"
+        elif step.for_ms is not None:
             end_s = (planned_step.at_ms + step.for_ms) / 1_000
             late = planned_step.at_ms + step.for_ms >= scenario.duration_ms
             until = "   undone at the end" if late else f"   undone at {end_s:.2f} s"
@@ -254,9 +269,8 @@ def timeline(scenario: Scenario, planned: list[ScheduledStep]) -> list[str]:
         when = "when ready" if step.when_ready else ""
         details = [step.file, step.how, describe_disk(step.disk), when]
         what = ", ".join([f"{step.action} {step.selector}".rstrip(), *filter(None, details)])
-        lines.append(f"{planned_step.at_ms / 1_000:7.2f} s  {what}{until}")
+        at = "then" if step.follows and lines else f"{planned_step.at_ms / 1_000:.2f} s"
+        lines.append(f"{at:>9}  {what}{until}")
         lines += [" " * _INDENT + line for line in textwrap.wrap(step.caption, WIDTH - _INDENT)]
-    lines.append(
-        f"{scenario.duration_ms / 1_000:7.2f} s  the end: undo all faults, and wait for all nodes"
-    )
-    return lines
+    at = "then" if scenario.seconds is None else f"{scenario.seconds:.2f} s"
+    return [*lines, f"{at:>9}  the end: undo all faults, and wait for all nodes"]

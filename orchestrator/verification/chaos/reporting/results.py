@@ -149,6 +149,8 @@ class Results(msgspec.Struct, frozen=True, kw_only=True):
             "waited_s": fault.waited_ms / 1_000,
             "waited_for": fault.waited_for or None,
             "skipped": fault.skipped or None,
+            "done_s": self._optional_s(fault.done_ms),
+            "failure": fault.failure or None,
             **({"say": fault.caption} if fault.caption else {}),
         }
 

@@ -92,13 +92,21 @@ function layOut() {
     list.push({ label: "operations/s", height: ROW.chart, paint: paintRate, at: () => "" });
     list.push({ label: "latency", height: ROW.latency, paint: paintLatency, paintScale: paintLatencyScale, at: latencyAt });
   }
-  run.clients.forEach((client, number) => {
+  const labels = run.clients.map(rowOfClient);
+  for (const label of new Set(labels)) {
+    const numbers = [...labels.keys()].filter((number) => labels[number] === label);
     list.push({
-      label: client, height: ROW.client, paint: (y, h) => paintClient(operations[number], y, h),
-      at: (ms) => describeOperation(client, nearest(operations[number], ms)),
+      label, height: ROW.client, paint: (y, h) => numbers.forEach((number) => paintClient(operations[number], y, h)),
+      at: (ms) => numbers.map((number) => describeOperation(run.clients[number], nearest(operations[number], ms))).find(Boolean),
     });
-  });
+  }
   return list;
+}
+
+/* The many clients that read every key after the load share a row, unless their answers are blamed. */
+function rowOfClient(client, number) {
+  const isFinal = /^final\d+$/.test(client);
+  return isFinal && !operations[number].some(({ index }) => run.blamed.includes(index)) ? "final reads" : client;
 }
 
 /* ---- marks: faults and steps, each a bar with a label above it ---- */
@@ -487,7 +495,7 @@ byId("all").onclick = () => show(0, run.end_ms);
 
 function around(at, before = 200, after = 600) {
   show(at - before, at + after);
-  canvas.scrollIntoView({ behavior: "smooth", block: "center" });
+  canvas.scrollIntoView({ behavior: "smooth", block: canvas.clientHeight < innerHeight ? "center" : "start" });
 }
 
 function goTo(parent, text, at, before, after) {

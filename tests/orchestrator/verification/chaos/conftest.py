@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.hosting import selection
 from orchestrator.verification.chaos import runner
-from orchestrator.verification.chaos.injection import faults, schedule, step_commands
+from orchestrator.verification.chaos.injection import agenda, faults, schedule, step_commands
 from orchestrator.verification.chaos.reporting import analysis
 from orchestrator.verification.chaos.reporting.printer import Printer
 from tests.support.waiting import BOUND_S
@@ -16,6 +16,7 @@ def run(tmp_path, monkeypatch):
     monkeypatch.setattr(selection, "LEADER_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(faults, "ADD_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(schedule, "WAIT_MS_MAX", BOUND_S * 1_000)
+    monkeypatch.setattr(agenda, "WAIT_MS_MAX", BOUND_S * 1_000)
     monkeypatch.setattr(analysis, "STATES_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(step_commands, "END_SECONDS_MAX", BOUND_S)
     monkeypatch.setattr(runner, "AFTER_HEAL_SECONDS", 0)

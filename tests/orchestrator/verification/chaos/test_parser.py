@@ -191,7 +191,17 @@ REFUSALS = [
         "steps:\n  - kill leader",
         "2:5: a step has settings, such as `- {at: 2s, kill: leader}`",
     ),
-    ("steps:\n  - {kill: leader}", "2:5: this step has no time; add `at: 2s` or `every: 5s`"),
+    (
+        "steps:\n  - {at: 1s, every: 2s, repeat: 1, kill: n1}\n  - start: down",
+        "3:5: this step can't follow a step with `every`; add `at: 2s`, or move it up",
+    ),
+    ("steps:\n  - {every: 1s, sleep: 1s}", "2:13: every: no step can follow this sleep"),
+    ("steps:\n  - {sleep: 1s, for: 1s}", "2:22: for: sleep can't be undone"),
+    ("steps:\n  - sleep: 0s", "2:12: sleep: 0s is not allowed; use 1ms to 1h"),
+    (
+        "duration: 3s\nsteps:\n  - {at: 1s, sleep: 1s}\n  - sleep: 1s",
+        "4:5: sleep: does not end before the run does, after 3 s; shorten it, or leave out",
+    ),
     (
         "steps:\n  - {at: 1s}",
         "2:5: this step has no action; add one of kill, stop, pause, damage, restart, partition",
@@ -259,7 +269,6 @@ def test_all_mistakes_are_reported_at_once_in_file_order() -> None:
         "x.yaml:1:7",
         "x.yaml:2:14",
         "x.yaml:4:5",
-        "x.yaml:5:5",
         "x.yaml:5:12",
     ]
 

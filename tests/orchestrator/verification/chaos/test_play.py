@@ -171,6 +171,22 @@ def test_a_story_shows_each_caption_before_enter_and_each_event_once(site, befor
     assert "exit code" not in out
 
 
+@pytest.mark.parametrize("options", [(), ("--step",)])
+def test_a_failed_step_ends_its_sequence_and_its_command_stays_secret(site, before_enter, options):
+    steps = "{pause: n1, say: Look}, {sleep: 1ms}, {run: exit 3 secret}, {run: secret}, {kill: n2}"
+    prompts = []
+    before_enter(lambda: prompts.append(site.published().next_step))
+
+    result = site.play(f"steps: [{steps}]", "--no-load", *options, code=1)
+
+    assert result["sentence"].startswith("FAILED: the step `run exit 3 secret` in line 1: its exit")
+    assert [bool(fault["skipped"]) for fault in result["faults"][-3:]] == [False, True, True]
+    assert prompts == (["pause n1", "run a command"] if options else [])
+    assert site.published().verdict == "violated"
+    assert site.published().sentence.startswith("FAILED: the command in line 1: its exit code")
+    assert "secret" not in repr(site.published())
+
+
 @pytest.mark.parametrize(("typed", "code"), [("\n", 0), ("", 64)])
 def test_a_step_waits_for_the_cluster_while_there_is_a_presenter(
     site, monkeypatch, tmp_path, typed, code

@@ -16,7 +16,12 @@ from orchestrator.verification.chaos.play.admission import (
     why_memory_is_lost,
     why_temporary,
 )
-from orchestrator.verification.chaos.play.pace import describe_next, find_next, stretch
+from orchestrator.verification.chaos.play.pace import (
+    describe_next,
+    find_next,
+    stretch,
+    without_sleeps,
+)
 from orchestrator.verification.chaos.reporting.event_log import SPARSE_EVENTS_MAX, EventLog
 from orchestrator.verification.chaos.reporting.outages import longest_gap_ms
 from orchestrator.verification.chaos.scenario import SHIPPED, Limits, Load, Scenario, plan, shipped
@@ -168,6 +173,22 @@ def test_slow_motion_adds_time_after_each_fault_and_keeps_overlaps():
     times = [(due.at_ms, due.step.for_ms) for due in slow]
     assert (times, end_ms) == ([(1_000, 23_000), (12_000, None), (25_000, None)], 26_000)
     assert stretch(steps, 6_000, 0) == (steps, 6_000)
+
+
+def test_slow_motion_lengthens_the_sleep_after_faults_so_that_they_end_before_it():
+    steps = planned("{kill: n1, for: 1s}, {pause: n2}, {sleep: 2s}, {sleep: 1s}")
+
+    slow, end_ms = stretch(steps, 6_000, 10_000)
+
+    assert [due.step.for_ms or due.step.sleep_ms for due in slow] == [21_000, 0, 22_000, 1_000]
+    assert end_ms == 26_000
+
+
+def test_a_presenter_sees_only_the_captions_of_sleeps():
+    steps = without_sleeps(planned("{sleep: 1s}, {sleep: 1s, say: Look}, {kill: n1}"))
+
+    assert list(map(describe_next, steps)) == ["continue", "kill n1"]
+    assert not any(due.step.sleep_ms for due in steps)
 
 
 @pytest.mark.parametrize(

@@ -130,7 +130,8 @@ def shell(tmp_path: Path) -> Shell:
 
 
 def test_an_interrupted_run_leaves_no_process_even_if_one_is_paused(shell: Shell) -> None:
-    scenario = "duration: 10m\nsteps: [{at: 100ms, pause: n1}, {at: 200ms, kill: n2}]\n"
+    steps = "{at: 100ms, pause: n1}, {kill: n2}, {run: echo pid $$; exec sleep 600}, {start: n2}"
+    scenario = f"duration: 10m\nsteps: [{steps}]\n"
     (shell.folder / "mine.yaml").write_text(scenario)
     output = shell.folder / "out"
     with (
@@ -144,7 +145,7 @@ def test_an_interrupted_run_leaves_no_process_even_if_one_is_paused(shell: Shell
         ) as process,
     ):
         try:
-            wait_until(lambda: "  kill n2" in output.read_text())
+            wait_until(lambda: "| pid" in output.read_text())
             (state,) = shell.folder.glob("raftcache-chaos-*/.cluster/cluster.json")
             run_id = json.loads(state.read_bytes())["run_id"]
             assert processes_of_run(run_id)
@@ -155,6 +156,8 @@ def test_an_interrupted_run_leaves_no_process_even_if_one_is_paused(shell: Shell
 
     assert code == 130, output.read_text()
     assert processes_of_run(run_id) == []
+    with pytest.raises(ProcessLookupError):
+        os.kill(int(output.read_text().partition("| pid")[2].split()[0]), 0)
     (folder,) = (shell.folder / "runs").glob("2*")
     assert json.loads((folder / "results.json").read_bytes())["verdict"] == "broken off"
     assert read_history(folder / "history.jsonl").operations

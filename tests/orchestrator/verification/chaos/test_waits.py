@@ -12,6 +12,7 @@ from orchestrator.admin.links import cuts_around
 from orchestrator.hosting.config.spec import Spec
 from orchestrator.hosting.folder.state import new_state
 from orchestrator.verification.chaos.injection import schedule, targets
+from orchestrator.verification.chaos.injection.agenda import Agenda
 from orchestrator.verification.chaos.injection.schedule import WAIT_MS_MAX, drive, find_missing
 from orchestrator.verification.chaos.parser import parse_scenario
 from orchestrator.verification.chaos.scenario import plan
@@ -66,15 +67,16 @@ class World:
     def fire(self, due, wait=None):
         self.log.append((self.now_ms, due.step.selector, wait and (wait.ms, wait.reason)))
         self.now_ms += self.step_ms + self.election_ms
-        return SimpleNamespace(waited_ms=self.election_ms)
+        return SimpleNamespace(waited_ms=wait.ms if wait else self.election_ms)
 
-    def skip(self, due, reason, _wait=None):
+    def skip(self, due, reason, wait=None):
         self.log.append((self.now_ms, due.step.selector, reason))
+        return SimpleNamespace(waited_ms=wait and wait.ms)
 
     def run(self, *steps, go_on=lambda _: True):
         scenario = parse_scenario(f"duration: 5s\nsteps: [{', '.join(steps)}]".encode())
-        planned, end_ms = plan(scenario, 1), scenario.duration_ms
-        drive(self, planned, began_ms=0, end_ms=end_ms, go_on=go_on, notify=self.notes.append)
+        agenda = Agenda(scenario, plan(scenario, 1), None)
+        drive(self, agenda, began_ms=0, go_on=go_on, notify=self.notes.append)
         return self.log
 
 
