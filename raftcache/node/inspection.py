@@ -15,6 +15,7 @@ import msgspec
 
 from raftcache.common.formats.inspect_replies import (
     LOCK_KEY,
+    SESSION_LOCKS_MAX,
     BoundKey,
     FailureReason,
     KeySize,
@@ -222,7 +223,7 @@ def _sessions(keyspace: Keyspace, after: int, time_ms: int) -> dict[str, Any]:
         after = session_id
         assert session is not None, "it was listed in the same turn"
         keys = list(session.keys)
-        locks = islice(filter(LOCK_KEY.search, with_progress(keys)), PAGE_KEYS)
+        locks = islice(filter(LOCK_KEY.search, with_progress(keys)), SESSION_LOCKS_MAX)
         others = filterfalse(LOCK_KEY.search, with_progress(keys))
         shown = [*locks, *islice(others, BOUND_KEYS_SHOWN)]
         bound = [BoundKey(key, _record(keyspace, key).create_rev) for key in shown]

@@ -69,6 +69,11 @@ async def names(context: LiveContext, _: RouteCall) -> Names:
     return Names(_names(context))
 
 
+async def may_write(_: LiveContext, __: RouteCall) -> bool:
+    """Confirm that a client may change keys. The role of the route keeps all others out."""
+    return True
+
+
 async def run(context: LiveContext, call: RouteCall) -> Done:
     """Run a command to its end; return it as it is typed in a terminal."""
     name = call.parameter("verb").decode("utf-8", "replace")

@@ -25,6 +25,7 @@ class ElementsQuery(msgspec.Struct, frozen=True):
 
     key: Annotated[bytes, Meta(description="The key of the collection.")] = b""
     offset: Annotated[int, Meta(ge=0, le=2**53, description="How many elements to skip.")] = 0
+    whole: Annotated[bool, Meta(description="Only one element, but in full.")] = False
 
 
 class Excerpt(msgspec.Struct, frozen=True):
@@ -46,7 +47,7 @@ class Elements(msgspec.Struct, frozen=True):
 async def elements(context: Context, call: RouteCall) -> Elements:
     """Return the next elements of a collection."""
     query: ElementsQuery = call.query
-    action = Slice(Ranks(query.offset, query.offset + ROWS - 1))
+    action = Slice(Ranks(query.offset, query.offset + (0 if query.whole else ROWS - 1)))
     fields: raw.Operation = {"key": checked_key(query.key), "action": action}
     requested = raw.request(context.client, "collection_read", fields, raw.Kind.READ, None)
     reply = await result_of(requested, is_read=True)
@@ -59,7 +60,8 @@ async def elements(context: Context, call: RouteCall) -> Elements:
         columns.append(list(map(_score_text, reply["scores"] or ())))
     elif kind == "hash":
         columns.append(reply["values"] or [])
-    rows = [list(map(excerpt_of, cells)) for cells in zip(*columns, strict=True)]
+    shown = _whole if query.whole else excerpt_of
+    rows = [list(map(shown, cells)) for cells in zip(*columns, strict=True)]
     return Elements(kind, reply["length"], rows)
 
 
@@ -71,6 +73,10 @@ def _entry_text(value: bytes) -> bytes:
     if (fields := fields_of(value)) is None:
         return value
     return b", ".join(b"%b=%b" % pair for pair in zip(fields[::2], fields[1::2], strict=False))
+
+
+def _whole(data: bytes) -> Excerpt:
+    return Excerpt(text_of(data), len(data))
 
 
 def excerpt_of(data: bytes) -> Excerpt:

@@ -52,7 +52,7 @@ class PartQuery(FolderQuery, frozen=True):
 
 
 class ListQuery(PartQuery, frozen=True):
-    """The entries of a folder, or the keys in it that contain a text."""
+    """The entries of a folder, or the keys in it that contain a text after its prefix."""
 
     search: Annotated[
         bytes, Meta(max_length=256, description="Text in any case; `*` stands for any bytes.")
@@ -183,12 +183,12 @@ async def _search(
     context: Context, prefix: bytes, after: bytes, search: bytes
 ) -> tuple[list[FolderEntry], bytes]:
     """Return keys, and the last one that was examined if others follow."""
-    parts = search.lower().split(b"*")
+    parts = _caseless(search).split("*")
     entries: list[FolderEntry] = []
     for _ in range(PAGES):
         page = await read_page(context, prefix, after, PAGE_KEYS)
         for item in page.items:
-            if _contains(item.key.lower(), parts):
+            if _contains(_caseless(item.key[len(prefix) :]), parts):
                 if len(entries) == ROWS:
                     return entries, after
                 entries.append(_key_entry(item, None))
@@ -224,7 +224,11 @@ def _key_entry(item: Item[bytes], size: int | None) -> FolderEntry:
     return FolderEntry(text_of(item.key), None, size, *rest)
 
 
-def _contains(key: bytes, parts: list[bytes]) -> bool:
+def _caseless(text: bytes) -> str:
+    return text.decode(errors="surrogateescape").casefold()
+
+
+def _contains(key: str, parts: list[str]) -> bool:
     """Return whether a key has these parts in this order."""
     position = 0
     for part in parts:

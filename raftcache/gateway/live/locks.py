@@ -12,16 +12,29 @@ import msgspec
 
 from raftcache.client import Item
 from raftcache.client.raw import NodeRequest, ask_node
-from raftcache.common.formats.inspect_replies import LOCK_KEY, LOCK_KINDS, LockHolder, recipe_name
+from raftcache.common.formats.inspect_replies import (
+    LOCK_KEY,
+    LOCK_KINDS,
+    SESSION_LOCKS_MAX,
+    LockHolder,
+    SessionInfo,
+    recipe_name,
+)
 from raftcache.errors import RequestError
 from raftcache.gateway.api.context import Context
+from raftcache.gateway.api.inspection import collect
 from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.json_text import Text, text_of
 from raftcache.gateway.http.urls import checked_prefix
 from raftcache.limits import RANGE_LIMIT_MAX
-from raftcache.monitoring.inspection.steps import ANSWER_SECONDS
+from raftcache.monitoring.inspection.steps import (
+    ANSWER_SECONDS,
+    Collection,
+    PageReader,
+    ask_statuses,
+)
 
-from .folders import PAGE_KEYS, PAGES, read_page
+from .folders import read_page
 
 _LABEL_BYTES: Final = 200
 
@@ -54,10 +67,10 @@ class LockQueues(msgspec.Struct, frozen=True):
 
 
 class LockNamespaces(msgspec.Struct, frozen=True):
-    """The namespaces that have queues, among the keys up to `next`; null: up to the end."""
+    """The empty namespace, and those with queues. `more`: a client has too many to list all."""
 
     namespaces: list[Text]
-    next: Text | None
+    more: bool
 
 
 async def locks(context: Context, call: RouteCall) -> LockQueues:
@@ -94,19 +107,18 @@ async def _holders(context: Context, namespace: bytes) -> dict[int, LockHolder]:
     return {}
 
 
-async def namespaces(context: Context, call: RouteCall) -> LockNamespaces:
-    """Search the next keys for namespaces that have queues."""
-    prefix, after = checked_prefix(call.query.prefix), checked_prefix(call.query.after)
-    found: set[bytes] = set()
-    for _ in range(PAGES):
-        page = await read_page(context, prefix, after, PAGE_KEYS)
-        matches = (LOCK_KEY.search(item.key) for item in page.items if item.session)
-        found.update(match.string[: match.start()] for match in matches if match)
-        after = page.items[-1].key if page.more else b""
-        if not after:
-            break
-    names = [text_of(namespace) for namespace in sorted(found)]
-    return LockNamespaces(names, text_of(after) if after else None)
+async def namespaces(context: Context, _: RouteCall) -> LockNamespaces:
+    """Find the namespaces with queues. Their keys are bound, so no other keys need to be read."""
+    sessions = await collect(context, _sessions())
+    matches = (LOCK_KEY.search(bound.key) for session in sessions for bound in session.bound)
+    found = {match.string[: match.start()] for match in matches if match}
+    more = any(len(session.bound) >= SESSION_LOCKS_MAX for session in sessions)
+    return LockNamespaces([text_of(namespace) for namespace in sorted({b"", *found})], more)
+
+
+def _sessions() -> Collection[list[SessionInfo]]:
+    statuses, _ = yield from ask_statuses()
+    return (yield from PageReader(statuses).items("sessions", "after_session", SessionInfo))
 
 
 def _queue(

@@ -35,14 +35,7 @@ _DATA_BROWSER: Final = (
     ("GET", "key-size", folders.key_size, "measure a key", FolderQuery, folders.KeySize),
     ("GET", "elements", elements, "list the elements of a collection", ElementsQuery, Elements),
     ("GET", "locks", locks.locks, "list the locks of a namespace", FolderQuery, LockQueues),
-    (
-        "GET",
-        "namespaces",
-        locks.namespaces,
-        "find the namespaces with locks",
-        PartQuery,
-        LockNamespaces,
-    ),
+    ("GET", "namespaces", locks.namespaces, "find the namespaces with locks", None, LockNamespaces),
 )
 _FAILED_JOBS: Final = (
     ("GET", "failed-jobs", jobs.failed, "list failed jobs", jobs.JobsQuery, jobs.FailedJobs),
@@ -115,6 +108,14 @@ LIVE_ROUTES: Final = (
         "List the commands",
         role=Role.ADMIN,
         responses={OK: Content("Their names.", type=commands.Names)},
+    ),
+    Route(
+        "GET",
+        "/api/v1/browser/may-write",
+        commands.may_write,
+        "Tell the live page whether its token may change keys and jobs",
+        role=Role.WRITE,
+        responses={OK: Content("`true`. Other tokens are refused.")},
     ),
     Route(
         "POST",

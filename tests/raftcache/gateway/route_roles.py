@@ -29,6 +29,7 @@ WRITING_KEYS = {
     "POST /api/v1/txn",
 }
 WRITING = WRITING_KEYS | {
+    "GET /api/v1/browser/may-write",
     "DELETE /api/v1/browser/folder",
     "POST /api/v1/browser/retry-jobs",
     "POST /api/v1/browser/discard-jobs",

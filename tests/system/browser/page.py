@@ -1,5 +1,7 @@
 """What tests do with the live page. Every wait is for something that the page shows."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Self
 
 from tests.support.waiting import BOUND_S
@@ -115,6 +117,16 @@ class LivePage:
     def open_tab(self, name: str) -> None:
         """Show one of the tabs of the page."""
         self.tab.get_by_role("tab", name=name, exact=True).click()
+
+    @contextmanager
+    def holding(self, route: str) -> Iterator[None]:
+        """Let the requests for a route of the API wait until the end of the block."""
+        held = []
+        self.tab.route(f"**/api/v1/{route}", lambda request: held.append(request))  # noqa: PLW0108
+        yield
+        self.tab.route(f"**/api/v1/{route}", lambda request: request.continue_())
+        for request in held:
+            request.continue_()
 
     def button(self, name: str):
         """Return the button with this name."""

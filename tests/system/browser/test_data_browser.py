@@ -36,6 +36,7 @@ def cache(shell):
 @pytest.fixture
 def page(opened, cache):
     """Return the page with the tab Data, loaded anew."""
+    opened.tab.unroute_all()
     opened.tab.reload()
     opened.open_tab("Data")
     return opened
@@ -158,6 +159,51 @@ def test_a_change_of_another_client_is_not_overwritten(page, cache):
     wait_until(lambda: field(page, "Value").input_value() == "theirs", "the new value is shown")
 
 
+@pytest.mark.parametrize("change", [Client.set, push_job], ids=["string", "list"])
+def test_a_change_of_another_client_is_not_deleted(page, cache, change):
+    change(cache, b"shared", b"first")
+    open_key(page, "shared")
+    button(page, "Delete").click()
+    change(cache, b"shared", b"theirs")
+
+    answer(page, "Delete")
+
+    page.see("#browser .editor .result", "Not deleted: shared has changed")
+    assert cache.count() == 1
+    button(page, "Reload").click()
+    page.find("#browser .editor .result", "Not deleted").wait_for(state="hidden")
+    button(page, "Delete").click()
+    answer(page, "Delete")
+    page.see("#browser .editor .result", "shared is deleted")
+
+
+def test_the_editor_follows_a_key_that_is_not_in_the_list(page, cache):
+    cache.set_many({"shown": "first", "folder/key": ""})
+    open_key(page, "shown")
+    button(page, "folder/").click()
+
+    cache.set("shown", "second")
+    page.see("#browser .editor .result", "Another client has changed this key")
+    cache.expire("shown", 0.001)
+
+    page.see("#browser .editor .result", "shown no longer exists")
+    assert field(page, "Value").is_hidden()
+
+
+def test_edits_outlast_their_key_and_a_reload_asks_first(page, cache):
+    cache.set("shown", "first")
+    open_key(page, "shown")
+    replace(page, "first", "mine")
+
+    cache.delete("shown")
+    page.see("#browser .editor .result", "shown no longer exists")
+    page.tab.once("dialog", lambda dialog: dialog.dismiss())
+    with page.tab.expect_event("dialog"):
+        page.tab.evaluate("setTimeout(() => location.reload())")
+
+    assert field(page, "Value").input_value() == "mine"
+
+
 def test_invalid_json_and_hex_are_not_saved(page, cache):
     cache.set("json", "[1]")
     open_key(page, "json")
@@ -236,6 +282,7 @@ def test_folders_are_listed_searched_and_deleted_after_a_question(page, cache):
 
 def test_an_interrupted_deletion_says_which_request_has_changed_nothing(page, cache):
     cache.set_many({f"user/{number:04}": "" for number in range(3_000)})
+    cache.set("user/bound", "", bind=True)  # Only a deletion that keeps nothing has several parts.
     refusal = {"message": "no leader; nothing was changed"}
     page.tab.route(
         "**/browser/folder?*keep=*", lambda route: route.fulfill(status=503, json=refusal)
@@ -244,6 +291,7 @@ def test_an_interrupted_deletion_says_which_request_has_changed_nothing(page, ca
 
     button(page, "user/").click()
     button(page, "Delete folder").click()
+    page.tab.get_by_label("Delete these too").check()
     answer(page, "Delete")
 
     page.see("#browser .result", 'keys: the next request has failed with "no leader; nothing was')
@@ -351,13 +399,47 @@ def test_locks_are_shown_with_their_holders_and_waiters(page, cache):
     page.see("#lock-list .empty", "Nobody holds a lock")
 
 
-def test_a_long_element_is_shortened_until_it_is_expanded(page, cache):
-    push_job(cache, b"messages", b"x" * 993 + b"the end")
+def test_no_lock_is_denied_before_the_search_has_ended(page, cache):
+    page.open_tab("Locks")
+    page.see("#lock-list .empty", "Nobody holds a lock")
+    page.open_tab("Data")
+
+    with cache.namespace("app/").lock("first"):
+        with page.holding("browser/namespaces"):
+            page.open_tab("Locks")
+            page.tab.get_by_label("Search locks").fill("first")
+            assert page.text("#lock-list .empty:visible") == "Searching for locks…"
+
+        page.see("#lock-list tr", "app/first")
+
+
+@pytest.mark.parametrize(
+    ("part", "shown", "count"),
+    [(b"a\\b", r"a\b", 100), (b"a\\b", r"a\b", 5_000), (b"\xff", r"\xff", 200_000)],
+    ids=["short", "long", "binary"],
+)
+def test_a_long_element_is_shortened_until_it_is_expanded(page, cache, part, shown, count):
+    push_job(cache, b"messages", part * count + b"the end")
     open_key(page, "messages")
 
-    assert "the end" not in page.see("#browser .elements", "1,000 B in all").inner_text()
+    assert "the end" not in page.see("#browser .elements", "B in all").inner_text()
     button(page, "More").click()
-    page.see("#browser .elements", "the end")
+    assert (
+        page.see("#browser .elements td span", "the end").text_content()
+        == shown * count + "the end"
+    )
+
+
+def test_another_element_is_not_shown_as_the_rest_of_a_long_one(page, cache):
+    push_job(cache, b"messages", b"x" * 5_000)
+    open_key(page, "messages")
+    button(page, "More").wait_for()
+    cache.delete("messages")
+    push_job(cache, b"messages", b"y" * 5_000)
+
+    button(page, "More").click()
+
+    page.see("#browser .editor .result", "This element has changed or moved")
 
 
 def test_collection_is_shown_page_by_page_as_text(page, cache):

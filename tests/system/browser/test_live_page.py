@@ -237,6 +237,10 @@ def test_log_lines_are_written_out_and_can_be_filtered(page: LivePage, shell: Sh
     assert re.search(
         r"^\d\d:\d\d:\d\d\.\d{3}\s.*votes: n\d, n\d.*entry \d+ of term", line, re.DOTALL
     )
+    page.tab.get_by_label("Filter the logs").fill("no such line")
+    page.see("#logs .empty", "No line contains this")
+    page.tab.get_by_label("Filter the logs").fill(" ".join(line.split()))
+    page.see("#logs tbody tr", "role: leader")
     page.tab.get_by_label("As in the files").check()
     page.see("#logs tbody code", "became role=leader")
 

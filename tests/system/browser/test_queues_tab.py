@@ -92,6 +92,45 @@ def test_many_jobs_have_pages_and_are_discarded_together(page: LivePage, cache: 
     assert (queue.stats().waiting, queue.stats().failed) == (1, 0)
 
 
+def fail_jobs(cache: Client, name: str, count: int) -> None:
+    cache.queue(name).put_many(["job"] * count)
+    cache.delete_range(b"queue/%b/%b" % (name.encode(), JOBS))
+
+
+def test_only_the_viewer_selects_another_queue(page: LivePage, cache: Client) -> None:
+    fail_jobs(cache, "mail", 3)
+    fail_jobs(cache, "other", 2)
+    page.open_tab("Queues")
+    page.see("#failed-jobs .state", "3 jobs in the queue mail")
+
+    with page.holding("browser/queues"):
+        page.button("Retry all").click()
+        page.see("#failed-jobs .result", "Retried 3 jobs of mail.")
+        assert page.button("Retry all").is_disabled(), "the list still shows the retried jobs"
+
+    page.see("#failed-jobs", "The queue mail has no failed jobs.")
+    assert page.button("Retry all").is_hidden()
+    assert cache.queue("other").stats().failed == 2
+    page.button("Show 2 jobs of other").click()
+    page.button("Retry all").click()
+    page.see("#failed-jobs .result", "Retried 2 jobs of other.")
+
+
+def test_a_double_click_retries_one_job(page: LivePage, cache: Client) -> None:
+    fail_jobs(cache, "mail", 3)
+    page.open_tab("Queues")
+
+    page.button("Retry job 1").click()
+    page.see("#failed-jobs li:first-child", "ID 2")
+    page.button("Retry job 2").evaluate(
+        "(button) => button.dispatchEvent(new MouseEvent('click', { detail: 2 }))"
+    )
+    page.button("Retry job 3").click()
+
+    page.see("#failed-jobs .state", "1 job in the queue mail")
+    assert [job.id for job in cache.queue("mail").failed()] == [2]
+
+
 def test_a_job_that_fails_after_the_question_is_kept(page: LivePage, cache: Client) -> None:
     queue = cache.queue("mail")
     queue.put_many(["fails later", "has failed"])

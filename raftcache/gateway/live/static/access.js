@@ -2,14 +2,15 @@
 
 const NAME = "raftcache-token";
 const COMMANDS = "api/v1/command";
+const MAY_WRITE = "api/v1/browser/may-write";
 
 export class Access {
   constructor() {
     this.token = sessionStorage.getItem(NAME);
-    this.isAllowed = false;
     this.isReadOnly = false; // the gateway has answered, and allows no changes
     this.commands = null; // the names of the commands that the gateway offers, once it has told them
-    this.reason = "Connecting to the gateway.";
+    this.reason = "Connecting to the gateway."; // why keys and jobs can't be changed; empty if they can
+    this.commandReason = this.reason; // likewise for the cluster
     this.isUnanswered = false;
     this.listeners = [];
     this.takeFromAddress();
@@ -39,7 +40,7 @@ export class Access {
     return response.status !== 401;
   }
 
-  /* Asks the gateway whether this page may change the cluster. */
+  /* Asks the gateway what this page may change. */
   async check() {
     const token = this.token;
     this.isUnanswered = false;
@@ -50,12 +51,14 @@ export class Access {
   }
 
   async ask() {
-    const refused = (reason) => ({ isAllowed: false, isReadOnly: true, commands: null, reason });
+    const refused = (reason) => ({ isReadOnly: true, commands: null, reason, commandReason: reason });
     try {
       const response = await this.request("GET", COMMANDS);
-      if (response.ok) return { isAllowed: true, isReadOnly: false, commands: (await response.json()).commands, reason: "" };
-      if (response.status !== 401) return refused(`Read-only: ${await messageOf(response)}`);
-      return refused(`Read-only: ${this.token ? "the gateway does not accept the token. Enter another one" : "enter a token"} to make changes.`);
+      if (response.ok) return { ...refused(""), isReadOnly: false, commands: (await response.json()).commands };
+      if (response.status === 401) return refused(`Read-only: ${this.token ? "the gateway does not accept the token. Enter another one" : "enter a token"} to make changes.`);
+      const writing = await this.request("GET", MAY_WRITE);
+      if (!writing.ok) return refused(`Read-only: ${await messageOf(writing)}`);
+      return { ...refused(""), isReadOnly: false, commandReason: `Only keys and jobs can be changed: ${await messageOf(response)}` };
     } catch {
       return { ...refused("The gateway does not answer."), isReadOnly: false, isUnanswered: true };
     }

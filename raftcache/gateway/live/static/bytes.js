@@ -12,6 +12,7 @@ export const NOTHING = new Uint8Array();
 export const encode = (text) => new TextEncoder().encode(text);
 export const hex = (byte) => byte.toString(16).padStart(2, "0");
 export const equal = (a, b) => a.length === b.length && a.every((byte, n) => byte === b[n]);
+export const startsWith = (bytes, prefix) => equal(bytes.subarray(0, prefix.length), prefix);
 export const percentEncoded = (bytes) => Array.from(bytes, (byte) => `%${hex(byte)}`).join("");
 
 /* Returns bytes as text, with their byte order mark; null if they are not UTF-8. */
@@ -40,11 +41,14 @@ export function fromJson(text) {
   return new Uint8Array(binary.length).map((_, n) => binary.charCodeAt(n));
 }
 
-export function toJson(bytes) {
+/* Returns one character for each byte. */
+function asCharacters(bytes) {
   let binary = "";
   for (let n = 0; n < bytes.length; n += CHUNK) binary += String.fromCharCode(...bytes.subarray(n, n + CHUNK));
-  return { b64: btoa(binary) };
+  return binary;
 }
+
+export const toJson = (bytes) => ({ b64: btoa(asCharacters(bytes)) });
 
 /* Returns a key as one line, with escapes such as \n and \xff. Different keys get different lines. */
 export function escaped(bytes) {
@@ -52,12 +56,18 @@ export function escaped(bytes) {
   const escapeText = (text) => text.replace(INVISIBLE, (char) => ESCAPES[char] ?? escapeBytes(encode(char)));
   const text = decode(bytes);
   if (text !== null) return escapeText(text);
-  return String.fromCharCode(...bytes).replace(/[^\x80-\xff]+|[^]/g, (part) =>
+  return asCharacters(bytes).replace(/[^\x80-\xff]+|[^]/g, (part) =>
     (part < "\x80" ? escapeText(part) : escapeBytes([part.charCodeAt(0)])));
 }
 
 /* Returns a text that is only read, with escapes for the characters that would hide or reorder others. */
 export const withoutControls = (text) => text.replace(CONTROLS, (char) => escaped(encode(char)));
+
+/* Returns a value that is only read. Text keeps its backslashes and line breaks. */
+export function readableValue(bytes) {
+  const text = decode(bytes);
+  return text === null ? escaped(bytes) : withoutControls(text);
+}
 
 /* The reverse of `escaped`. Any other backslash stands for itself. */
 export function unescaped(line) {

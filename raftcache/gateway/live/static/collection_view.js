@@ -1,9 +1,10 @@
 /* Shows the elements of a collection page by page, as text. */
 
-import { escaped, fromJson } from "./bytes.js";
+import { fromJson, readableValue, startsWith } from "./bytes.js";
 import { element, write } from "./dom.js";
 import { bytes, count } from "./format.js";
 import { ask } from "./requests.js";
+import { Invalid } from "./value_views.js";
 import { button, counted, table } from "./widgets.js";
 
 const TYPES = {
@@ -24,6 +25,7 @@ export class CollectionView {
   /* `guard` runs an action, and shows why it has failed. */
   constructor(access, guard) {
     this.access = access;
+    this.guard = guard;
     this.round = 0;
     this.list = element("div", { class: "rows scroll", tabindex: 0, role: "region", "aria-label": "Elements" });
     this.range = element("span", { class: "hint total" });
@@ -50,7 +52,7 @@ export class CollectionView {
     this.starts = starts;
     this.end = offset + rows.length;
     const lines = rows.map((cells, n) =>
-      element("tr", {}, ...(type === "list" ? [element("td", {}, count(offset + n))] : []), ...cells.map(makeCell)));
+      element("tr", {}, ...(type === "list" ? [element("td", {}, count(offset + n))] : []), ...cells.map((cell, column) => this.makeCell(cell, offset + n, column))));
     this.list.replaceChildren(...(rows.length ? [table(element("tbody", {}, ...lines), ...TYPES[type].headings.map((text) => [text, NARROW[text]]))] : []));
     this.list.scrollTop = 0;
     const nothing = type ? `No ${offset ? "more " : ""}elements` : "The key no longer exists";
@@ -59,21 +61,31 @@ export class CollectionView {
     this.more.disabled = this.end >= length;
     this.back.hidden = this.more.hidden = this.back.disabled && this.more.disabled;
   }
-}
 
-/* A long element shows only its beginning until it is expanded, so that it does not fill the pane. */
-function makeCell({ text, size }) {
-  const received = fromJson(text);
-  const whole = escaped(received);
-  const characters = [...whole];
-  if (characters.length <= PREVIEW_CHARACTERS) return element("td", {}, whole);
-  const [content, rest] = [element("span"), element("span", { class: "hint" })];
-  const toggle = button("", () => draw(toggle.getAttribute("aria-expanded") === "false"), { class: "quiet" });
-  function draw(isExpanded) {
-    write(content, isExpanded ? whole : characters.slice(0, PREVIEW_CHARACTERS).join(""));
-    write(rest, isExpanded && received.length === size ? " " : ` … ${bytes(size)} in all `);
-    write(toggle, isExpanded ? "Less" : "More").setAttribute("aria-expanded", isExpanded);
+  /* A long element shows only its beginning until it is expanded, so that it does not fill the pane. */
+  makeCell({ text, size }, offset, column) {
+    let received = fromJson(text);
+    const characters = [...readableValue(received)];
+    if (characters.length <= PREVIEW_CHARACTERS) return element("td", {}, characters.join(""));
+    const [content, rest] = [element("span"), element("span", { class: "hint" })];
+    const toggle = button("", () => this.guard(async () => {
+      if (received.length < size) received = await this.readWhole(received, size, offset, column);
+      draw(toggle.getAttribute("aria-expanded") === "false");
+    }), { class: "quiet" });
+    function draw(isExpanded) {
+      write(content, isExpanded ? readableValue(received) : characters.slice(0, PREVIEW_CHARACTERS).join(""));
+      write(rest, isExpanded ? " " : ` … ${bytes(size)} in all `);
+      write(toggle, isExpanded ? "Less" : "More").setAttribute("aria-expanded", isExpanded);
+    }
+    draw(false);
+    return element("td", {}, content, rest, toggle);
   }
-  draw(false);
-  return element("td", {}, content, rest, toggle);
+
+  /* Returns all bytes of a cell. Meanwhile, another element may have moved to its offset. */
+  async readWhole(beginning, size, offset, column) {
+    const { rows } = await ask(this.access, "GET", "browser/elements", { query: { key: this.key, offset, whole: true } });
+    const whole = fromJson(rows[0]?.[column]?.text ?? "");
+    if (whole.length !== size || !startsWith(whole, beginning)) throw new Invalid("This element has changed or moved. Reload shows the present elements.");
+    return whole;
+  }
 }

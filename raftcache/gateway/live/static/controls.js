@@ -53,7 +53,7 @@ export class Controls {
   button(attributes, label, action) {
     const button = element("button", { type: "button", disabled: "", ...attributes }, label);
     button.addEventListener("click", async () => {
-      if (this.page.refusal() || this.isRunning) return;
+      if (this.refusal() || this.isRunning) return;
       await action();
       if (document.activeElement === document.body) button.focus({ preventScroll: true }); // lost while it was disabled
     });
@@ -70,6 +70,11 @@ export class Controls {
     return { row, buttons };
   }
 
+  /* Commands need a higher role than other changes. */
+  refusal() {
+    return this.page.refusal() || this.page.access.commandReason;
+  }
+
   /* The picture is a moment behind the last event. */
   presentLeader() {
     return this.page.recording.healths.at(-1)?.leader ?? null;
@@ -77,7 +82,7 @@ export class Controls {
 
   draw(view = this.page.view()) {
     const { access } = this.page;
-    const refusal = this.page.refusal();
+    const refusal = this.refusal();
     const isReady = !refusal && !this.isRunning;
     const chosen = this.selection.nodesIn(view);
     this.killLeader.hidden = this.repair.hidden = !access.offers("kill");

@@ -1,6 +1,6 @@
 /* Lists keys as folders, searches them and deletes folders. Keys and values are only shown as text. */
 
-import { decode, equal, escaped, fromJson, NOTHING, unescaped } from "./bytes.js";
+import { decode, escaped, fromJson, NOTHING, startsWith, unescaped } from "./bytes.js";
 import { describeCollection } from "./collection_view.js";
 import { element, set, write } from "./dom.js";
 import { count } from "./format.js";
@@ -109,13 +109,12 @@ export class DataBrowser {
   async refresh(isCurrent) {
     try {
       const search = unescaped(this.search.value);
-      const found = await this.fetchPage(search, isCurrent);
+      const [found] = await Promise.all([this.fetchPage(search, isCurrent), this.editor.check()]);
       if (!isCurrent()) return true;
       this.count = found.count;
       this.next = found.next && fromJson(found.next);
       this.table.show(found.entries, search.length ? 0 : this.prefix.length);
-      const chosen = this.table.choose(this.editor.key);
-      if (chosen) this.editor.compare(chosen.entry);
+      this.table.choose(this.editor.key);
       this.showEmpty(found.entries.length ? "" : `There are no ${search.length ? "such keys" : "keys here"}.`);
       const parts = [search.length && `${count(found.entries.length)}${this.next ? " and more" : ""} of`, counted(found.count, "key")];
       const pageNumber = this.next || this.starts.length > 1 ? `, page ${this.starts.length}` : "";
@@ -222,8 +221,6 @@ export class DataBrowser {
     while (this.changes.children.length > CHANGES) this.changes.lastChild.remove();
   }
 }
-
-const startsWith = (key, prefix) => equal(key.subarray(0, prefix.length), prefix);
 
 function describeChange({ kind, key, value, rev, type, length }) {
   const preview = typeof value === "string" ? value.slice(0, PREVIEW) + (value.length > PREVIEW ? "…" : "") : "(binary)";

@@ -1,6 +1,6 @@
 /* The failed jobs of one work queue, page by page. Values and errors are only shown as text. */
 
-import { equal, escaped, fromJson } from "./bytes.js";
+import { equal, escaped, fromJson, readableValue } from "./bytes.js";
 import { errorText, nothing, Panel, queueText } from "./cache_panel.js";
 import { element, set, write } from "./dom.js";
 import { bytes } from "./format.js";
@@ -8,15 +8,18 @@ import { ask, Failure } from "./requests.js";
 import { button, counted } from "./widgets.js";
 
 const CHANGED_AT_ONCE = 100; // the limit of the gateway
+const OTHERS_SHOWN = 5;
 const DONE = { retry: "Retried", discard: "Discarded" };
 
 export class FailedJobs {
   /* `onChanged` is called after jobs may have changed. */
   constructor(place, page, onChanged) {
-    Object.assign(this, { page, onChanged, queues: [], queue: null, starts: [0], next: null, round: 0, isBusy: false });
+    Object.assign(this, { page, onChanged, queues: [], queue: null, starts: [0], next: null, round: 0 });
+    this.isBusy = false;
+    this.isOutdated = false; // jobs were changed, and the list does not show that yet
+    this.keepsQueue = false;
     this.all = element("div", { class: "buttons", hidden: true },
-      button("Retry all", () => this.change("retry"), { class: "action" }),
-      button("Discard all", () => this.change("discard"), { class: "action danger" }));
+      this.action("Retry all", "retry"), this.action("Discard all", "discard"));
     this.panel = new Panel(place, "failed-jobs", "Failed jobs of native queues", this.all);
     this.note = element("p", { class: "hint refusal" });
     this.result = element("p", { class: "result", role: "status" });
@@ -27,16 +30,21 @@ export class FailedJobs {
     page.onChange(() => this.drawButtons());
   }
 
-  /* Takes the current queues, sorted by failed jobs. A queue stays selected while it has failed jobs. */
+  /* Returns a button that changes jobs. The second click of a double click may hit a button that has moved there. */
+  action(label, verb, id = 0) {
+    const attributes = { class: verb === "discard" ? "action danger" : "action", "aria-label": id ? `${label} job ${id}` : null };
+    return button(label, ({ detail }) => detail > 1 || this.change(verb, id), attributes);
+  }
+
+  /* Takes the current queues, sorted by failed jobs. Once a queue was shown, only the viewer selects another one.
+     Otherwise a click could hit a queue that has just replaced it. */
   take(queues) {
     this.queues = queues;
-    const kept = this.queue && this.find(this.queue.prefix);
-    if (!kept) this.starts = [0];
-    this.queue = kept ?? queues.find((queue) => queue.failed) ?? null;
+    this.queue = this.keepsQueue ? this.find(this.queue.prefix) ?? this.queue : queues.find((queue) => queue.failed) ?? null;
   }
 
   find(prefix) {
-    return this.queues.find((queue) => queue.failed && equal(fromJson(queue.prefix), fromJson(prefix)));
+    return this.queues.find((queue) => equal(fromJson(queue.prefix), fromJson(prefix)));
   }
 
   select(prefix) {
@@ -55,6 +63,7 @@ export class FailedJobs {
   async load() {
     const { queue, starts } = this;
     const round = ++this.round;
+    this.keepsQueue = queue !== null;
     try {
       const query = queue && { prefix: fromJson(queue.prefix), after: starts.at(-1) };
       const found = queue ? await ask(this.page.access, "GET", "browser/failed-jobs", { query }) : { jobs: [], next: null };
@@ -73,15 +82,24 @@ export class FailedJobs {
   }
 
   draw(queue, { jobs, next }) {
-    Object.assign(this, { shownQueue: queue, next });
+    Object.assign(this, { shownQueue: queue, next, isOutdated: false });
     this.all.hidden = !jobs.length;
-    this.panel.say(jobs.length ? `${counted(queue.failed, "job")} in the queue ${queueText(queue)}.` : "");
-    const list = jobs.length ? element("ol", { "data-queue": escaped(fromJson(queue.prefix)) }, ...jobs.map((job) => this.row(job))) : nothing("No native queue has failed jobs.");
+    const isWhole = next === null && this.starts.length === 1;
+    this.panel.say(jobs.length ? `${counted(isWhole ? jobs.length : queue.failed, "job")} in the queue ${queueText(queue)}.` : "");
+    const list = jobs.length ? element("ol", { "data-queue": escaped(fromJson(queue.prefix)) }, ...jobs.map((job) => this.row(job))) : this.otherQueues(queue);
     this.drawButtons(list);
     this.panel.show(list);
     this.back.disabled = this.starts.length === 1;
     this.more.disabled = next === null;
     this.back.hidden = this.more.hidden = this.back.disabled && this.more.disabled;
+  }
+
+  /* Returns what is shown instead of jobs: the way to the queues that have some. */
+  otherQueues(shown) {
+    const others = this.queues.filter((queue) => queue.failed && queue !== shown).slice(0, OTHERS_SHOWN);
+    if (!shown || !others.length) return nothing("No native queue has failed jobs.");
+    const choices = others.map((queue) => button(`Show ${counted(queue.failed, "job")} of ${queueText(queue)}`, () => this.select(queue.prefix)));
+    return element("div", {}, nothing(`The queue ${queueText(shown)} has no failed jobs.`), element("div", { class: "buttons" }, ...choices));
   }
 
   row({ id, value, attempts, error }) {
@@ -91,16 +109,15 @@ export class FailedJobs {
       element("div", { class: "buttons" },
         element("b", {}, `ID ${id}`),
         element("span", { class: "hint" }, attempts === null ? "attempts unknown" : counted(attempts, "attempt")),
-        button("Retry", () => this.change("retry", id), { class: "action", "aria-label": `Retry job ${id}` }),
-        button("Discard", () => this.change("discard", id), { class: "action danger", "aria-label": `Discard job ${id}` })),
-      element("p", { class: "value mono" }, escaped(shown), rest),
+        this.action("Retry", "retry", id), this.action("Discard", "discard", id)),
+      element("p", { class: "value mono" }, readableValue(shown), rest),
       element("p", { class: error === null ? "hint" : "error" }, errorText(error) ?? (attempts === null ? "No error was recorded." : "No exception: its workers have ended, or have released it.")));
   }
 
   drawButtons(list = this.panel.content) {
     const refusal = this.page.refusal();
     write(this.note, this.all.hidden ? "" : refusal);
-    for (const part of [this.all, list]) for (const action of part.querySelectorAll(".action")) action.disabled = this.isBusy || Boolean(refusal);
+    for (const part of [this.all, list]) for (const action of part.querySelectorAll(".action")) action.disabled = this.isBusy || this.isOutdated || Boolean(refusal);
   }
 
   /* Retries or discards a job of the queue that is shown; without an ID, all jobs that have failed so far. */
@@ -128,8 +145,7 @@ export class FailedJobs {
       if (!(error instanceof Failure)) throw error;
       say(`${summary()}, and then: ${error.messageAfter(done)}.${error.isUnknown || !id ? " Other jobs may have been changed too." : ""}`, "bad");
     } finally {
-      this.isBusy = false;
-      this.drawButtons();
+      Object.assign(this, { isBusy: false, isOutdated: true, round: this.round + 1 });
       this.onChanged();
     }
   }

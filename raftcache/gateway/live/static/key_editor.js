@@ -1,4 +1,4 @@
-/* Shows one key, and saves what was changed if nobody else has changed the key since it was read. */
+/* Shows one key, and saves or deletes it if nobody else has changed it since it was read. */
 
 import { equal, escaped, fromJson, NOTHING, toJson, unescaped } from "./bytes.js";
 import { CollectionView, describeCollection } from "./collection_view.js";
@@ -12,6 +12,8 @@ import { button } from "./widgets.js";
 const KEY_BYTES_MAX = 2304;
 const NEW = { value: NOTHING, mod_rev: 0 };
 
+const changed = (key) => `${escaped(key)} has changed or ended since you opened it. Reload shows its present state.`;
+
 export class KeyEditor {
   /* `onChange` is called when another key is shown, or a key was written. */
   constructor(page, onChange) {
@@ -24,6 +26,7 @@ export class KeyEditor {
     this.round = 0;
     this.build();
     page.onChange(() => this.drawButtons());
+    window.addEventListener("beforeunload", (event) => this.hasEdits() && event.preventDefault());
   }
 
   build() {
@@ -71,16 +74,17 @@ export class KeyEditor {
 
   /* Tells whether the key may be left: it has no edits, or the viewer gives them up. */
   async mayLeave() {
-    try {
-      if (!this.record || (!this.hasNewValue() && !this.ttl.value)) return true;
-    } catch (error) {
-      if (!(error instanceof Invalid)) throw error;
-    }
-    return this.page.confirm({ title: "Discard your changes?", text: "They have not been saved.", action: "Discard" });
+    return !this.hasEdits() || this.page.confirm({ title: "Discard your changes?", text: "They have not been saved.", action: "Discard" });
   }
 
-  hasNewValue() {
-    return !this.record.type && !equal(this.view.read(), this.record.value);
+  hasEdits() {
+    if (!this.record) return false;
+    try {
+      return this.ttl.value !== "" || (!this.record.type && !equal(this.view.read(), this.record.value));
+    } catch (error) {
+      if (!(error instanceof Invalid)) throw error;
+      return true;
+    }
   }
 
   async open(key) {
@@ -89,6 +93,7 @@ export class KeyEditor {
 
   async create(prefix) {
     if (!(await this.mayLeave())) return;
+    this.round += 1;
     this.show(null, NEW);
     this.name.value = escaped(prefix);
     this.name.focus();
@@ -118,7 +123,6 @@ export class KeyEditor {
 
   /* Shows a record; null: none. */
   show(key, record, viewName) {
-    this.round += 1;
     this.key = key;
     this.record = record;
     this.form.hidden = !record;
@@ -158,12 +162,21 @@ export class KeyEditor {
     write(this.facts, `${type ? `${describeCollection(this.record)} · ${bytes(this.record.size)} in memory` : size} · revision ${mod_rev} · expires: ${describeLifetime(lifetime)}`);
   }
 
-  /* Takes the entry that a list has for the key that is shown. */
-  compare(entry) {
-    if (entry.mod_rev === this.record.mod_rev) this.drawFacts(entry);
-    else if (entry.mod_rev > this.record.mod_rev && !this.isBusy && !this.result.classList.contains("bad")) {
-      this.say("Another client has changed this key. Reload shows its new value.", "warn");
-    }
+  /* Looks whether the key that is shown has changed or ended. */
+  async check() {
+    const { key, record } = this;
+    const present = key && await this.find(key, false);
+    if (!key || record !== this.record || this.isBusy) return;
+    if (!present) this.showEnd(key);
+    else if (present.mod_rev === record.mod_rev) this.drawFacts(present);
+    else if (!this.result.classList.contains("bad")) this.say("Another client has changed this key. Reload shows its new value.", "warn");
+  }
+
+  /* Closes a key that has ended. Edits stay, so that they can be copied. */
+  showEnd(key) {
+    if (this.hasEdits()) write(this.facts, "Only your unsaved changes are left.");
+    else this.show(null, null);
+    this.say(`${escaped(key)} no longer exists: it has expired, or was deleted or evicted.`, "warn");
   }
 
   drawButtons() {
@@ -182,11 +195,8 @@ export class KeyEditor {
       return;
     }
     const { round, record } = this;
-    const compare = [{ key: toJson(key), field: "mod_rev", cmp: "=", to: record.mod_rev }];
-    if (!(await this.transact({ compare, then }))) {
-      throw new Invalid(record === NEW
-        ? `Not saved: ${escaped(key)} exists already.`
-        : `Not saved: ${escaped(key)} has changed or ended since you opened it. Reload shows its present state.`);
+    if (!(await this.transact(key, record, then))) {
+      throw new Invalid(`Not saved: ${record === NEW ? `${escaped(key)} exists already.` : changed(key)}`);
     }
     const saved = `${escaped(key)} is saved`;
     try {
@@ -210,16 +220,17 @@ export class KeyEditor {
   }
 
   async delete() {
-    const { key } = this;
+    const { key, record } = this;
     if (!(await this.page.confirm({ title: "Delete this key?", text: `${escaped(key)} will be deleted. This can't be undone.`, action: "Delete" }))) return;
-    await this.transact({ then: [{ op: "delete", key: toJson(key) }] });
+    if (!(await this.transact(key, record, [{ op: "delete", key: toJson(key) }]))) throw new Invalid(`Not deleted: ${changed(key)}`);
     if (this.key === key) this.show(null, null);
     this.say(`${escaped(key)} is deleted.`, "good");
   }
 
-  /* Sends a transaction, which takes keys that no address can name, such as "..". Returns whether
-     its comparisons held. */
-  async transact(body) {
+  /* Runs operations if a key is still as in its record, and returns whether it was. A transaction also takes keys
+     that no address can name, such as "..". */
+  async transact(key, { mod_rev }, then) {
+    const body = { compare: [{ key: toJson(key), field: "mod_rev", cmp: "=", to: mod_rev }], then };
     if (this.page.refusal()) throw new Invalid(this.page.refusal());
     this.say("Waiting for the cluster…");
     this.isBusy = true;

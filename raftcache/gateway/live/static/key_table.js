@@ -66,12 +66,11 @@ export class KeyTable {
     return row;
   }
 
-  /* Marks the row of a key, and returns it. */
+  /* Marks the row of a key. */
   choose(key) {
     const rows = [...this.rows.values()];
     const chosen = rows.find((row) => key && !row.isFolder && equal(row.name, key));
     for (const row of rows) set(row.element, { "aria-current": row === chosen && "true" });
-    return chosen;
   }
 
   /* Adds the sizes that the list did not have, because they take many bytes to read. */

@@ -1,79 +1,70 @@
 /* Lists locks, semaphores and elections with their holders and waiters. */
 
-import { escaped, fromJson, NOTHING } from "./bytes.js";
+import { escaped, fromJson } from "./bytes.js";
 import { element, set, write } from "./dom.js";
 import { UNKNOWN, count, duration } from "./format.js";
-import { ask, Failure, Poll } from "./requests.js";
+import { ask, Failure, Poll, silenceMs } from "./requests.js";
 import { counted, table } from "./widgets.js";
 
 const QUEUES_SHOWN = 200;
 const WAITERS_SHOWN = 10;
-const SCAN_IDLE_SHARE = 20;
+const SEARCHING = "Searching for locks…";
+const IDLE_SHARE = 4;
 
 export class LockList {
   constructor(place, page) {
     this.page = page;
-    this.namespaces = new Map(); // besides the empty one, by their readable names
     this.queues = [];
+    this.doubt = SEARCHING; // why an empty list does not mean that there are no locks
     const isShown = () => page.tab === "locks" && !page.isRecording;
-    this.poll = new Poll((isCurrent) => this.refresh(isCurrent), isShown);
-    this.scan = new Poll((isCurrent) => this.findNamespaces(isCurrent), isShown, SCAN_IDLE_SHARE);
+    this.poll = new Poll((isCurrent) => this.refresh(isCurrent), isShown, IDLE_SHARE, () => silenceMs(page));
     this.filter = element("input", { type: "search", "aria-label": "Search locks", placeholder: "Search names and clients" });
     this.filter.addEventListener("input", () => this.draw());
     this.body = element("tbody");
     this.table = table(this.body, ["Name"], ["Kind", "kind"], ["Holder"], ["Held for", "held"], ["Waiters, in order"]);
-    this.empty = element("p", { class: "empty" }, "Loading…");
+    this.empty = element("p", { class: "empty" });
     this.total = element("p", { class: "hint" });
     this.content = element("div", {}, element("div", { class: "scroll" }, this.table), this.empty, this.total);
     this.note = element("p", { class: "empty", hidden: true }, "A recording has no locks.");
     place.append(element("div", { class: "heading" }, element("h2", {}, "Locks, semaphores and elections"), this.filter), this.content, this.note);
     page.onChange(() => {
       const shown = isShown() && `${page.access.token}`;
-      if (shown && shown !== this.shown) for (const poll of [this.poll, this.scan]) poll.now();
+      if (shown && shown !== this.shown) {
+        this.draw(SEARCHING);
+        this.poll.now();
+      }
       this.shown = shown;
       this.content.hidden = page.isRecording;
       this.note.hidden = !page.isRecording;
     });
   }
 
-  /* Locks of a namespace can be anywhere, so this reads the names of all keys. */
-  async findNamespaces(isCurrent) {
-    try {
-      for (let next = ""; next !== null && isCurrent() && this.shown;) {
-        const found = await ask(this.page.access, "GET", "browser/namespaces", { query: { after: fromJson(next) } });
-        const added = found.namespaces.map(fromJson).filter((prefix) => prefix.length && !this.namespaces.has(escaped(prefix)));
-        for (const prefix of added) this.namespaces.set(escaped(prefix), prefix);
-        if (added.length) this.poll.now();
-        next = found.next;
-      }
-      return true;
-    } catch (error) {
-      if (!(error instanceof Failure)) throw error;
-      return false; // the list reports what is wrong
-    }
-  }
-
   async refresh(isCurrent) {
     const queues = [];
     let more = false;
     try {
-      for (const [namespace, prefix] of [["", NOTHING], ...this.namespaces]) {
+      const { namespaces, more: hasOthers } = await ask(this.page.access, "GET", "browser/namespaces");
+      more = hasOthers;
+      for (const prefix of namespaces.map(fromJson)) {
         const found = await ask(this.page.access, "GET", "browser/locks", { query: { prefix } });
         if (!isCurrent()) return true;
-        for (const queue of found.queues) queues.push(readable(queue, namespace));
+        for (const queue of found.queues) queues.push(readable(queue, escaped(prefix)));
         more ||= found.more;
       }
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      if (isCurrent()) set(write(this.total, `The locks can't be read, so this list may be outdated: ${error.message}.`), { class: "result bad" });
+      if (!isCurrent()) return false;
+      this.draw("Not known.");
+      set(write(this.total, `The locks can't be read, so this list may be outdated: ${error.message}.`), { class: "result bad" });
       return false;
     }
     Object.assign(this, { queues, more });
-    this.draw();
+    this.draw(more ? "No locks were found." : "");
     return true;
   }
 
-  draw() {
+  draw(doubt = this.doubt) {
+    this.doubt = doubt;
     const wanted = this.filter.value.toLowerCase();
     const found = this.queues.filter(({ namespace, name, contenders }) =>
       [namespace + name, ...contenders.map((contender) => contender.label)].some((text) => text.toLowerCase().includes(wanted)));
@@ -85,7 +76,7 @@ export class LockList {
     this.drawn = state;
     this.table.hidden = !shown.length;
     this.empty.hidden = shown.length > 0;
-    write(this.empty, wanted ? "There are no such locks." : 'Nobody holds a lock. A program takes one with cache.lock("name").');
+    write(this.empty, doubt || (wanted ? "There are no such locks." : 'Nobody holds a lock. A program takes one with cache.lock("name").'));
     const notes = [
       shown.length && `${counted(found.length, "name")} in use${shown.length < found.length ? `; the ${count(shown.length)} with the most waiters are shown` : ""}.`,
       this.more && "There are more than can be read at once.",

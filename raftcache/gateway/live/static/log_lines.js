@@ -14,6 +14,7 @@ const severityOf = ({ line }) => Object.keys(TONES).findIndex((level) => line.st
 export class LogLines {
   constructor(place, page) {
     this.page = page;
+    this.texts = new WeakMap();
     this.filter = element("input", { type: "search", placeholder: "Filter, such as n1 or vote", "aria-label": "Filter the logs" });
     this.isRaw = element("input", { type: "checkbox", role: "switch" });
     this.body = element("tbody");
@@ -32,7 +33,7 @@ export class LogLines {
   draw(t) {
     const { recording } = this.page;
     const words = this.filter.value.toLowerCase().split(/\s+/).filter(Boolean);
-    const matches = ({ t_ms, node, line }) => t_ms <= t && words.every((word) => `${node} ${line}`.toLowerCase().includes(word));
+    const matches = (event) => event.t_ms <= t && words.every((word) => this.textOf(event).includes(word));
     const found = latestAndWorst(recording.logs.filter(matches), SHOWN, severityOf);
     const isAtEnd = this.list.scrollTop + this.list.clientHeight > this.list.scrollHeight - 40;
     reconcile(this.body, new Map(found.map((event) => [event, event])), (event) => this.row(event), (row, event) => {
@@ -41,6 +42,15 @@ export class LogLines {
     this.empty.hidden = found.length > 0;
     write(this.empty, recording.members.at(-1)?.has_logs === false ? ELSEWHERE : words.length ? "No line contains this." : "No lines yet.");
     if (isAtEnd) this.list.scrollTop = this.list.scrollHeight;
+  }
+
+  /* Returns what the filter searches: the line as it is shown, and as it is in its file. */
+  textOf(event) {
+    if (!this.texts.has(event)) {
+      const message = element("span", {}, ...readable(LINE.exec(event.line)[3])).textContent;
+      this.texts.set(event, `${this.page.recording.clock(event.t_ms)} ${event.node} ${event.line} ${message}`.toLowerCase());
+    }
+    return this.texts.get(event);
   }
 
   row(event) {

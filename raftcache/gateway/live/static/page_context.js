@@ -58,7 +58,7 @@ export class PageContext {
   refusal() {
     if (this.isRecording) return "This is a recorded run. Press Live to return to the cluster.";
     if (this.isPast) return "The past is shown. Press Live to make changes.";
-    return this.outage || (this.access.isAllowed ? "" : this.access.reason);
+    return this.outage || this.access.reason;
   }
 
   /* Returns the cluster at the time that is shown. */

@@ -4,12 +4,11 @@ import { errorText, grid, keyText, load, nothing, Panel, queueText } from "./cac
 import { byId, element, write } from "./dom.js";
 import { FailedJobs } from "./failed_jobs.js";
 import { count, duration, UNKNOWN } from "./format.js";
-import { Poll } from "./requests.js";
+import { Poll, silenceMs } from "./requests.js";
 import { button } from "./widgets.js";
 
 const QUEUES_SHOWN = 500;
 const IDLE_SHARE = 10;
-const NODE_TIMEOUT_MS = 2000; // the gateway's ANSWER_SECONDS
 const TYPES = { native: "native queue", list: "list", zset: "sorted set", group: "consumer group" };
 const FIGURES = { waiting: "Waiting", delayed: "Delayed", pending: "Pending", failed: "Failed", connected_workers: "Workers", oldest_ms: "Oldest", unserved_ms: "Last served" };
 const GROUP_FIGURES = { waiting: "Lag" };
@@ -27,8 +26,7 @@ export class QueueLists {
     this.errors = new Panel(place, "queue-errors", "Errors of native queues");
     // The banner names the queues that are not served, so the other tabs need the report too.
     const isWanted = () => !page.isRecording && (page.tab === "queues" || (!page.isPast && mayHaveBacklog(page.view())));
-    const timeoutMs = () => (page.view().verdict === "ok" ? 0 : NODE_TIMEOUT_MS);
-    this.poll = new Poll((isCurrent) => this.load(isCurrent), isWanted, IDLE_SHARE, timeoutMs);
+    this.poll = new Poll((isCurrent) => this.load(isCurrent), isWanted, IDLE_SHARE, () => silenceMs(page));
     let before = false;
     const update = () => {
       const wanted = isWanted() && `${page.tab === "queues"} ${page.access.token}`;

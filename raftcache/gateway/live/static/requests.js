@@ -5,6 +5,7 @@ import { percentEncoded } from "./bytes.js";
 
 const TIMEOUT_MS = 60000;
 const POLL_MS = 2000;
+const NODE_TIMEOUT_MS = 2000; // the gateway's ANSWER_SECONDS
 
 /* A failed request. `isUnknown`: if it was a write, it may have taken effect. */
 export class Failure extends Error {
@@ -47,6 +48,9 @@ export async function* eventsOf(body) {
 }
 
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/* Returns how long a request that inspects all nodes may wait for a silent one. */
+export const silenceMs = (page) => (page.view().verdict === "ok" ? 0 : NODE_TIMEOUT_MS);
 
 /* Runs `work` again and again while `isWanted()`. It waits at least `idleShare` times as
    long as the work has taken.

@@ -8,6 +8,7 @@ import pytest
 
 from raftcache.client import Client, Set
 from raftcache.client.requests.members import client_name
+from raftcache.common.formats.inspect_replies import SESSION_LOCKS_MAX
 from raftcache.gateway.live import folders, kept_keys, locks, proof
 from tests.support.fake_node import FakeNode, refusal
 from tests.support.gateway import Running, Store
@@ -120,6 +121,7 @@ def test_a_list_has_all_keys_but_reads_only_some_large_values(running, cache):
         ("ADA", ["u/1/Ada", "u/2/adam"]),
         ("2*m", ["u/2/adam"]),
         ("m*2", []),
+        ("u", []),
         (".", ["u/3/e.e"]),
         ("*", ["u/1/Ada", "u/2/adam", "u/3/e.e"]),
     ],
@@ -132,12 +134,22 @@ def test_a_search_continues_through_the_folder(running, cache, monkeypatch, sear
     assert [one["name"] for one in entries(running, prefix="u/", search=search)] == found
 
 
+@pytest.mark.parametrize(
+    ("key", "search"), [("Ärger", "äR"), ("привет", "ПРИ"), ("Straße", "SS"), (b"\xffA", b"\xffa")]
+)
+def test_a_search_ignores_case_in_any_script(running, cache, key, search):
+    fill(cache, [key, b"other\xfea"])
+
+    assert len(entries(running, search=search)) == 1
+
+
 def test_browsing_does_not_count_as_a_use_of_a_key(running, cache):
     cache.set("a/b", "1", ttl=3_600, sliding=True)
     before = cache.status()["counts"]
 
-    for name in ("folder", "folder-size", "key-size", "locks", "namespaces", "kept-keys"):
+    for name in ("folder", "folder-size", "key-size", "locks", "kept-keys"):
         browse(running, name, prefix="a/b")
+    browse(running, "namespaces")
 
     assert cache.status()["counts"] == before
 
@@ -206,11 +218,20 @@ def test_locks_are_listed_with_their_clients_in_order_of_arrival(running, cache)
 
         [queue] = browse(running, "locks")["queues"]
         [other] = browse(running, "locks", prefix="app:")["queues"]
-        assert browse(running, "namespaces") == {"namespaces": ["", "app:"], "next": None}
+        assert browse(running, "namespaces") == {"namespaces": ["", "app:"], "more": False}
 
     assert (queue["kind"], queue["name"], other["name"]) == ("lock", "jobs/50%", "report")
     assert [one["label"] for one in queue["contenders"]] == ["first", "second"]
     assert 0 <= other["held_ms"] == other["asked_ms"]
+
+
+@pytest.mark.parametrize("count", [SESSION_LOCKS_MAX - 1, SESSION_LOCKS_MAX])
+def test_namespaces_may_be_missing_if_a_client_has_too_many_locks(running, cache, count):
+    cache.batch([Set(f"app/lock/{n}/1-1", "", bind=True) for n in range(count)])
+
+    found = browse(running, "namespaces")
+
+    assert found == {"namespaces": ["", "app/"], "more": count == SESSION_LOCKS_MAX}
 
 
 def test_a_queue_that_was_read_in_part_is_left_out(running, cache, monkeypatch):
