@@ -14,7 +14,7 @@ launch() {
         [ "$stamp" -nt "$root/bin/bootstrap.py" ]; then
         read -r made_for <"$stamp" || :
     fi
-    # The first line of the stamp is the folder it was made in: a moved copy is made anew.
+    # The first line of the stamp is the folder it was made in: a moved copy is adapted.
     if [ "$made_for" != "$root" ] || [ ! -x "$root/.venv/bin/python" ]; then
         case $(uname -s) in
             Linux | Darwin) ;;
@@ -25,7 +25,7 @@ launch() {
         esac
         python=$(find_python) || exit $?
         # -X utf8: the folder's name is written to files, whatever the locale is.
-        "$python" -I -X utf8 "$root/bin/bootstrap.py" "$kind" "$command" || exit $?
+        "$python" -I -X utf8 "$root/bin/bootstrap.py" "$kind" "$command" "$@" || exit $?
     fi
     # -I: neither the folder you stand in nor your PYTHONPATH can put another module in our way.
     # -S and start.py: nor does a Ctrl-C meet half an import, and show a traceback.

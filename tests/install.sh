@@ -30,7 +30,7 @@ install_system() {
     for pair in chromium:chromium chromium-headless-shell:chromium-headless-shell fish:fish \
         haproxy:haproxy ip:iproute2 nutcracker:nutcracker openssl:openssl promtool:prometheus \
         redis-server:redis-server sidekiq:ruby-sidekiq strace:strace systemd-analyze:systemd \
-        systemd-nspawn:systemd-container zsh:zsh bindfs:bindfs; do
+        systemd-nspawn:systemd-container zsh:zsh bindfs:bindfs curl:curl; do
         PATH=$PATH:/usr/sbin command -v "${pair%:*}" >/dev/null || packages="$packages ${pair#*:}"
     done
     [ -n "$packages" ] || return 0
@@ -146,7 +146,7 @@ for part; do
     esac
 done
 part=.venv
-retry bin/test --help >/dev/null # creates it
+retry bin/test --version >/dev/null # creates it
 for part in ${*:-$PARTS}; do
     echo "tests/install.sh: $part"
     retry install_part

@@ -2,6 +2,7 @@
 
 import errno
 import importlib.util
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -29,6 +30,7 @@ def bootstrap(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
         "MARKER": venv / "marker",
         "PYTHON": venv / "bin" / "python",
         "LOG": venv / "log",
+        "SUCCESSOR": venv / "successor",
     }.items():
         monkeypatch.setattr(module, name, path)
     return module
@@ -75,12 +77,12 @@ def test_a_python_that_only_its_owner_may_start_is_named(
     bootstrap: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
 
-    def refuse(_kind: str, _command: str) -> None:
+    def refuse(*_arguments: object) -> None:
         raise PermissionError(errno.EACCES, "Permission denied")
 
     bootstrap.PYTHON.parent.mkdir(parents=True)
     bootstrap.PYTHON.symlink_to("/nowhere/python3.12")
-    monkeypatch.setattr(bootstrap, "bring_up_to_date", refuse)
+    monkeypatch.setattr(bootstrap, "prepare", refuse)
     monkeypatch.setattr(sys, "argv", ["bootstrap.py", "run", "bin/cluster"])
 
     with pytest.raises(SystemExit) as ended:
@@ -99,11 +101,38 @@ def test_a_command_that_starts_meanwhile_finds_the_project(bootstrap: ModuleType
     path.write_text("as it was")
 
     with path.open() as read_by_python:
-        bootstrap.add_project()
+        bootstrap.add_project(bootstrap.VENV)
 
         assert read_by_python.read() == "as it was"
     folders = [(site_packages / line).resolve() for line in path.read_text().splitlines()]
     assert folders == [ROOT, ROOT / "bin" / "alias"]
+
+
+@pytest.mark.parametrize("renames", range(6))
+def test_a_switch_that_was_cut_off_is_finished(bootstrap, monkeypatch, renames):
+    files = ["bin/python", "lib/tiny.py", "pyvenv.cfg", ".raftcache-run"]
+    for folder, text in ((bootstrap.VENV, "old"), (bootstrap.SUCCESSOR, "new")):
+        for name in files:
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (folder / name).write_text(text)
+    allowed, real_rename = iter(range(renames)), os.rename
+
+    def rename(source, target):
+        if next(allowed, None) is None:
+            raise SystemExit
+        real_rename(source, target)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "rename", rename)
+        patch.setattr(os, "replace", rename)
+        with pytest.raises(SystemExit):
+            bootstrap.switch_or_discard()
+    assert not bootstrap.stamp("run").exists()
+
+    bootstrap.switch_or_discard()
+
+    assert {(bootstrap.VENV / name).read_text() for name in files} == {"new"}
+    assert not bootstrap.SUCCESSOR.exists()
 
 
 def failing(words: str) -> object:
@@ -120,7 +149,7 @@ def test_missing_venv_module_is_reported(
     monkeypatch.setattr(bootstrap.shutil, "which", lambda name: name == "apt-get")
 
     with pytest.raises(SystemExit) as ended:
-        bootstrap.make_venv("bin/cluster")
+        bootstrap.make_successor("bin/cluster", is_update=False)
 
     assert ended.value.code == 69
     err = capsys.readouterr().err
@@ -138,7 +167,7 @@ def test_missing_pip_and_ensurepip_are_reported(
     monkeypatch.setattr(bootstrap, "call", failing(words))
 
     with pytest.raises(SystemExit) as ended:
-        bootstrap.pip("bin/cluster")
+        bootstrap.pip("bin/cluster", bootstrap.PYTHON)
 
     assert ended.value.code == 69
     assert "has neither pip nor ensurepip" in capsys.readouterr().err

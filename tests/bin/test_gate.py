@@ -330,7 +330,7 @@ def test_ci_fails_before_the_tests_if_an_installation_fails_three_times(tmp_path
 
     assert done.returncode == 1
     assert "'system' could not be installed" in done.stderr
-    assert [call.removeprefix("apt-get ") for call in calls] == ["--help", *["update -qq"] * 3]
+    assert [call.removeprefix("apt-get ") for call in calls] == ["--version", *["update -qq"] * 3]
 
 
 @pytest.mark.parametrize(

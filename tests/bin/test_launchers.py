@@ -3,11 +3,8 @@
 import os
 import shutil
 import signal
-import subprocess
 import sys
-import textwrap
 import venv
-import zipfile
 from pathlib import Path
 
 import pytest
@@ -16,117 +13,9 @@ from raftcache.common.system.lua_package import NEWEST_PYTHON
 from tests.support.nowhere import NOWHERE
 from tests.support.paths import ROOT
 
-BASE_PYTHON = getattr(sys, "_base_executable", sys.executable)
-TOOLS = ("sh", "uname", "readlink", "cat")
-
-FAKE_PIP = """
-import pathlib, sys
-print("pip 24.0")
-if "install" in sys.argv:
-    [packages] = pathlib.Path(sys.argv[2]).parents[1].glob("lib/*/site-packages")
-    (packages / "tiny.py").touch()
-"""
-"""Takes the place of pip, which needs seconds, in tests that are not about installing."""
+from .machine import BASE_PYTHON, Machine
 
 pytestmark = pytest.mark.processes
-
-
-class Machine:
-    """A copy of the launchers with one small dependency, and its own PATH."""
-
-    def __init__(self, folder: Path) -> None:
-        self.project = folder / "project"
-        self.path = folder / "path"
-        self.wheels = folder / "wheels"
-        for made in (self.project / "orchestrator" / "cli", self.path, self.wheels):
-            made.mkdir(parents=True)
-        shutil.copytree(ROOT / "bin", self.project / "bin", ignore=shutil.ignore_patterns("__*"))
-        (self.project / "bin" / "constraints.txt").write_text("tiny==1.0\n")
-        (self.project / "pyproject.toml").write_text(
-            textwrap.dedent("""
-                [project]
-                dependencies = ["tiny>=1"]
-                [project.optional-dependencies]
-                cluster = []
-                [dependency-groups]
-                dev = []
-            """)
-        )
-        (self.project / "orchestrator" / "__init__.py").touch()
-        (self.project / "orchestrator" / "cli" / "__init__.py").touch()
-        self.write_program()
-        make_wheel(self.wheels)
-        for tool in TOOLS:
-            found = shutil.which(tool)
-            (self.path / tool).symlink_to(found)
-
-    def write_program(
-        self, text: str = "import sys, tiny\nprint('started', *sys.argv[1:])\n"
-    ) -> None:
-        (self.project / "orchestrator" / "cli" / "__main__.py").write_text(text)
-
-    def require_lupa_without_a_wheel(self) -> None:
-        declared = self.project / "pyproject.toml"
-        declared.write_text(declared.read_text().replace("cluster = []", 'cluster = ["lupa>=2"]'))
-        (self.project / "bin" / "constraints.txt").write_text("lupa==2.8\ntiny==1.0\n")
-        (self.wheels / "lupa-2.8.tar.gz").write_text("an attempt to build this fails")
-
-    def use_real_pip(self) -> None:
-        self.add_python(script=f'exec "{BASE_PYTHON}" "$@"')
-
-    def add_python(self, name: str = "python3", script: str | None = None) -> None:
-        """Put a Python with FAKE_PIP on the PATH, or a script in its place."""
-        if script is None:
-            home = self.path.with_name("python")
-            venv.create(home, symlinks=True)
-            (next(home.glob("lib/*/site-packages")) / "pip.py").write_text(FAKE_PIP)
-            script = f'exec "{home}/bin/python" "$@"'
-        (self.path / name).write_text(f"#!/bin/sh\n{script}\n")
-        (self.path / name).chmod(0o755)
-
-    def environment(self, **more: str) -> dict[str, str]:
-        """Return an environment in which pip sees our wheels and nothing else."""
-        kept = {name: value for name, value in os.environ.items() if not name.startswith("PIP_")}
-        kept.pop("RAFTCACHE_PYTHON", None)
-        return {
-            **kept,
-            "PATH": str(self.path),
-            "PIP_CONFIG_FILE": os.devnull,
-            "PIP_NO_INDEX": "1",
-            "PIP_FIND_LINKS": str(self.wheels),
-            **more,
-        }
-
-    def start(self, *arguments, command=(), cwd=None, **more) -> "subprocess.Popen[str]":
-        """Start `bin/cluster`, or ``command``; ``more`` are environment variables."""
-        return subprocess.Popen(
-            [*(command or [self.project / "bin" / "cluster"]), *arguments],
-            cwd=cwd,
-            env=self.environment(**more),
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-
-    def run(self, *arguments: str, **more: str) -> tuple[int, str, str]:
-        """Run `bin/cluster`; return its exit code and output."""
-        process = self.start(*arguments, **more)
-        out, err = process.communicate(timeout=120)
-        return process.returncode, out, err
-
-
-def make_wheel(folder: Path) -> None:
-    """Make a package that pip can install without any network."""
-    with zipfile.ZipFile(folder / "tiny-1.0-py3-none-any.whl", "w") as wheel:
-        wheel.writestr("tiny.py", "")
-        wheel.writestr(
-            "tiny-1.0.dist-info/METADATA", "Metadata-Version: 2.1\nName: tiny\nVersion: 1.0\n"
-        )
-        wheel.writestr(
-            "tiny-1.0.dist-info/WHEEL",
-            "Wheel-Version: 1.0\nGenerator: test\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
-        )
-        wheel.writestr("tiny-1.0.dist-info/RECORD", "")
 
 
 @pytest.fixture
@@ -346,24 +235,12 @@ def test_first_run_without_a_network_reports_the_cause(machine: Machine) -> None
 
 def test_an_interrupted_set_up_is_repeated(ready: Machine) -> None:
     (ready.project / ".venv" / ".raftcache-run").unlink()
-    (ready.project / ".venv" / "half").touch()
+    (ready.project / ".venv" / "lib" / "half").touch()
 
     code, out, _ = ready.run("up")
 
     assert (code, out) == (0, "started up\n")
-    assert not (ready.project / ".venv" / "half").exists()
-
-
-def test_a_moved_folder_is_set_up_again(ready: Machine) -> None:
-    """The scripts in an environment contain absolute paths."""
-    moved = ready.project.with_name("moved here")
-    ready.project.rename(moved)
-    ready.project = moved
-
-    code, out, err = ready.run("up")
-
-    assert (code, out) == (0, "started up\n")
-    assert "setting up .venv" in err
+    assert not (ready.project / ".venv" / "lib" / "half").exists()
 
 
 def test_a_python_that_was_removed_meanwhile_is_replaced(ready: Machine) -> None:
@@ -392,17 +269,16 @@ def test_newer_mtime_alone_causes_no_reinstall(ready: Machine) -> None:
     assert ready.run("up") == (0, "started up\n", "")
 
 
-def test_changed_pin_is_installed_into_the_existing_environment(ready: Machine) -> None:
-    constraints = ready.project / "bin" / "constraints.txt"
-    constraints.write_text("tiny==1.0\n# another line\n")
-    later = (ready.project / ".venv" / ".raftcache-run").stat().st_mtime + 10
-    os.utime(constraints, (later, later))
+@pytest.mark.parametrize("arguments", [["--help"], ["--all", "-h"]])
+def test_the_help_of_the_tests_installs_nothing(machine: Machine, arguments: list[str]) -> None:
+    machine.add_python()
+    (machine.project / "tests").symlink_to(ROOT / "tests")
 
-    code, out, err = ready.run("up")
+    code, out, err = machine.run(*arguments, command=[machine.project / "bin" / "test"])
 
-    assert (code, out) == (0, "started up\n")
-    assert "installing tiny" in err
-    assert "an environment with" not in err
+    assert (code, err) == (0, "")
+    assert out.startswith("usage: bin/test")
+    assert not (machine.project / ".venv").exists()
 
 
 @pytest.mark.parametrize(("before", "expected"), [("", -signal.SIGINT), ("trap '' INT\n", 0)])
