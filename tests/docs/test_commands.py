@@ -1,6 +1,7 @@
 """The commands of each page do what the page says: in a clone, and with the installed package."""
 
 import contextlib
+import json
 import os
 import re
 import shlex
@@ -19,6 +20,7 @@ from tests.support.lua import needs_lua
 from tests.support.macos import make_macos_python, running_imitation
 from tests.support.pages import PAGES, Block, blocks, files, steps
 from tests.support.paths import ROOT
+from tests.support.programs import program
 from tests.support.shell import run_here
 from tests.support.skips import needs_linux
 
@@ -200,6 +202,26 @@ def test_the_celery_example_of_the_guide_gets_all_results(tmp_path: Path, base_p
 
     assert done.returncode == 0, done.stdout
     assert "200 of 200 results" in done.stdout
+
+
+def test_nodes_join_by_hand_and_survive_the_first(tmp_path: Path, base_port: int) -> None:
+    program("curl", "system")
+    *lines, stop = blocks(ROOT / "docs/operate/several-machines.md")[0].text.splitlines()
+    script = [
+        "trap 'kill $n1 $n2 $n3 $http 2>/dev/null || true; wait' EXIT",
+        "sleep() { for pid in $n1 $n2 $n3 $http; do kill -0 $pid; done; command sleep 0.1; }",
+        "export no_proxy=127.0.0.1 RAFTCACHE_NODE_RAFT_ELECTION_TIMEOUT=1s-2s",
+        *lines,
+        "raftcache status --json --endpoints 127.0.0.1:7402 >status.json || true",
+        stop,
+    ]
+
+    done = Reader(tmp_path, base_port, installed=None).type("\n".join(script))
+
+    assert done.returncode == 0, done.stdout
+    assert "hello" in done.stdout
+    nodes = json.loads((tmp_path / "status.json").read_text())["nodes"]
+    assert sorted(node["name"] for node in nodes) == ["n2", "n3"]
 
 
 def follow_all(page: Path, reader: Reader) -> None:

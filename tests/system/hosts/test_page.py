@@ -19,7 +19,7 @@ from .recorded import check, wait_for_more, working
 pytestmark = pytest.mark.processes
 
 PAGE = ROOT / "docs" / "operate/several-machines.md"
-BLOCK = re.compile(r"^```sh example\n# on (\S+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^```sh example\n# on ([\w.]+)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 SCP = """{shebang}
 import os, shutil, sys
 *sources, target = [one for one in sys.argv[1:] if one != "-r"]
@@ -84,16 +84,15 @@ class Terminals:
         )
 
 
-def test_documented_three_host_setup_works_in_ten_commands(network, programs):
-    title, blocks = next(chapters())
-    assert title == "Three hosts in ten commands"
-    assert sum(len(text.splitlines()) for _, text in blocks) == 10
+def test_documented_three_host_setup_works(network, programs):
+    [prepare, (host, start), use] = dict(chapters())["Three hosts"]
+    starts = [(host.replace("n1", name), start.replace("n1", name)) for name in ("n1", "n2", "n3")]
     terminals = Terminals(network, programs)
     for name, text in files(PAGE):
         (terminals.hosts["admin.example"].folder / name).write_text(text)
 
     printed = ""
-    for name, text in blocks:
+    for name, text in [prepare, *starts, use]:
         if not text.startswith("raftcache node"):
             terminals.wait_until_ready()
         printed = terminals.type(name, text)
@@ -123,7 +122,8 @@ def old_host(tmp_path):
 
 def test_a_cluster_of_the_release_moves_to_three_hosts(network, programs, old_host, tmp_path):
     """Clients write all the time: to the old host, and after the second move to the new ones."""
-    [on_old, (_, start)] = dict(chapters())["Move a cluster from one host to three"]
+    [on_old] = dict(chapters())["Move a cluster from one host to three"]
+    [_, (_, start), _] = dict(chapters())["Three hosts"]
     terminals = Terminals(network, programs)
     recorder = HistoryRecorder()
     key = str(network.client_key)
@@ -136,7 +136,7 @@ def test_a_cluster_of_the_release_moves_to_three_hosts(network, programs, old_ho
     def move(name):
         commands = terminals.path + on_old[1].replace("n3", name)
         subprocess.run(["sh", "-ec", commands], cwd=old_host, check=True, timeout=60)
-        terminals.type(f"{name}.example", start.replace("n3", name))
+        terminals.type(f"{name}.example", start.replace("n1", name))
 
     with working(recorder, [f"tcp://127.0.0.1:{port}" for port in (7401, 7402, 7403)]):
         wait_for_more(recorder)
