@@ -59,8 +59,8 @@ REFUSALS = [
     (
         "nodes: [3]",
         (
-            "1:8: nodes: expected a single value, the number of nodes, such as `nodes: 3`. They are "
-            "called n1, n2, n3 and so on. Hosts for `render` are listed after `hosts:`"
+            "1:8: nodes: expected a single value, the number of nodes, such as `nodes: 3`. They "
+            "are called n1, n2, n3 and so on. Hosts for `render` are listed after `hosts:`"
         ),
     ),
     # Whole numbers.
