@@ -3,13 +3,16 @@
 import itertools
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from raftcache.client.connections.shared.event_subscription import EventSubscription
 from raftcache.monitoring.narration.event_times import EventTimes
 from raftcache.monitoring.narration.stream import order_of
 
 from ..cluster import ClusterInfo
+
+if TYPE_CHECKING:
+    from .recorder import Recorder
 
 TOPICS = (b"raft",)
 HOLD_MS = 200.0
@@ -37,9 +40,13 @@ class EventQueue:
 
     def add(self, event: dict[str, Any]) -> None:
         """Add an event; one without a time counts as new."""
-        if self._times is not None and isinstance(event.get("t_ms"), int | float):
+        if self._times is not None and _has_time_of_node(event):
             self._times.on_event(event)
         self._held.append((time.monotonic() * 1_000, next(self._numbers), event))
+
+    def __iter__(self) -> Iterator[dict[str, Any]]:
+        """Yield the events that are held."""
+        return (event for *_, event in self._held)
 
     def take(self, until_ms: float = float("inf")) -> Iterator[dict[str, Any]]:
         """Remove and yield the events up to this time."""
@@ -47,7 +54,8 @@ class EventQueue:
         held = []
         for arrived_ms, number, event in self._held:
             has_time = isinstance(event.get("t_ms"), int | float)
-            shown = event if self._times is None or not has_time else self._times.convert(event)
+            times = self._times if _has_time_of_node(event) else None
+            shown = event if times is None else times.convert(event)
             order = order_of(shown if has_time else {**event, "t_ms": arrived_ms})
             if order[0] <= until_ms:
                 due.append((order, number, shown))
@@ -55,6 +63,10 @@ class EventQueue:
                 held.append((arrived_ms, number, event))
         self._held = held
         yield from (shown for *_, shown in sorted(due, key=lambda entry: entry[:2]))
+
+
+def _has_time_of_node(event: dict[str, Any]) -> bool:
+    return "node" in event and isinstance(event.get("t_ms"), int | float)
 
 
 def listen_in_order(
@@ -66,23 +78,31 @@ def listen_in_order(
     note: Callable[[str], None] = lambda _: None,
     explain: Callable[[], str] = str,
     link_seconds: float = 0,
+    recorder: "Recorder | None" = None,
 ) -> Iterator[dict[str, Any]]:
     """Yield every event of every node, for ``seconds`` or without an end, sorted by time.
 
     They have a short delay. Events from before the connection are not available.
 
-    ``times`` converts the times of nodes on other hosts. The other arguments are those of
-    :func:`subscribe`.
+    ``times`` converts the times of nodes on other hosts. A ``recorder`` completes the events to a
+    recording. The other arguments are those of :func:`subscribe`.
     """
     queue = EventQueue(times)
+    complete = recorder.complete if recorder else lambda event: [event]
     endpoints = [node.events for node in state.nodes]
+    topics = (*TOPICS, b"live") if recorder else TOPICS
     for event in subscribe(
-        endpoints, _POLL_MS, seconds, key, note, explain, link_seconds=link_seconds
+        endpoints, _POLL_MS, seconds, key, note, explain, topics=topics, link_seconds=link_seconds
     ):
-        if event is not None:
+        if event is not None and event.get("kind") != "messages":
             queue.add(event)
-        yield from queue.take(time.monotonic() * 1_000 - HOLD_MS)
-    yield from queue.take()
+        if recorder and (members := recorder.look(event, queue)):
+            queue.add(members)
+            endpoints[:] = [node.events for node in recorder.state.nodes]
+        for due in queue.take(time.monotonic() * 1_000 - HOLD_MS):
+            yield from complete(due)
+    for due in queue.take():
+        yield from complete(due)
 
 
 def subscribe(
@@ -108,7 +128,7 @@ def subscribe(
     subscription = EventSubscription(topics, key)
     try:
         while seconds is None or time.monotonic() < began_s + seconds:
-            subscription.connect(endpoints)
+            subscription.connect(list(endpoints))
             if not subscription.wait(poll_ms):
                 yield None
             yield from subscription.receive(_EVENTS_MAX)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from raftcache.client.client_key import ClientKey
 from raftcache.common.text.program import PROGRAM
@@ -27,6 +27,9 @@ from ..observe.view import (
 )
 from ..sender import Sender
 from .discovery import Found, discover, reasons, unreachable
+
+if TYPE_CHECKING:
+    from ..observe.recorder import Recorder
 
 VIEW_SHARE = 1 / 4
 """The share of the remaining time limit for which one view waits for a silent node."""
@@ -189,7 +192,11 @@ class RemoteAccess:
         return reasons(lost, self.key)
 
     def listen(
-        self, state: ClusterInfo, seconds: float | None, note: Callable[[str], None]
+        self,
+        state: ClusterInfo,
+        seconds: float | None,
+        note: Callable[[str], None],
+        recorder: "Recorder | None" = None,
     ) -> Iterator[dict[str, Any]]:
         """Yield the events of all nodes, with times of this host."""
         return listen_in_order(
@@ -200,6 +207,7 @@ class RemoteAccess:
             note=note,
             explain=lambda: self._explain_lost_events(state),
             link_seconds=self.link_seconds,
+            recorder=recorder,
         )
 
     def _explain_lost_events(self, state: ClusterInfo) -> str:

@@ -1,18 +1,24 @@
 """`logs` and `events`: follow what the nodes do."""
 
 import time
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from raftcache.common.formats.incidents import SUPERVISOR
 from raftcache.common.text.program import PROGRAM
+from raftcache.gateway.live.processes import ProcessWatch
 from raftcache.monitoring.narration.elections import Elections, explain
 from raftcache.monitoring.narration.sentences import narrate
 
+from ...admin.cluster import KILLED, STOPPED
 from ...admin.links import describe_order, parse_rules
 from ...admin.observe.probe import is_listening
+from ...admin.observe.recorder import Recorder
 from ...admin.selectors import HELP, Candidates, resolve, split_selectors
-from ...errors import CheckFailed, NoCluster
+from ...errors import CheckFailed, NoCluster, OrchestratorError
 from ...hosting.config.spec import GATEWAY
+from ...hosting.folder.fault_file import FaultFile
 from ...hosting.folder.logs import follow, in_order_of_time, last_lines_with_crashes
 from ...hosting.folder.paths import Paths
 from ...hosting.folder.state import ClusterState, load_existing
@@ -40,7 +46,7 @@ _COLOURS = ("green", "yellow", "bold", "red", "dim")
     ),
 )
 def run_logs(call: CommandCall) -> None:
-    """Print the last lines of the logs in the order of time, including alarms and crashes.
+    """Print the last lines of the logs in the order of time, with alarms, crashes and faults.
 
     With --json, the gateway is included only if it is named. Exit code 1 if no log exists.
 
@@ -141,13 +147,25 @@ def run_events(call: CommandCall) -> None:
         raise NoCluster("no node is running", hint=f"{PROGRAM} up")
     call.console.note("listening" + ("; Ctrl-C ends" if seconds is None else f" for {seconds:g} s"))
     printer = _EventPrinter(call.console, [node.name for node in state.nodes], raw=call.options.all)
-    for event in cluster.listen(state, seconds, call.console.note):
+    recorder = None
+    if call.options.all and call.console.as_json:
+        processes = None if cluster.is_remote else ProcessWatch(partial(_ending_of, call.paths))
+        recorder = Recorder(state, cluster.load, processes)
+    for event in cluster.listen(state, seconds, call.console.note, recorder):
         if event.get("kind") == "commit" and not call.options.all:
             continue
         if call.console.as_json:
             call.console.record(**event)
         else:
             printer.print_event(event)
+
+
+def _ending_of(paths: Paths, node: str) -> str:
+    """Return ``killed`` or ``stopped`` if a fault keeps a node down; otherwise nothing."""
+    with suppress(OrchestratorError):  # The cluster may have been deleted.
+        if (state := FaultFile(paths).faults.process_state(node)) in {KILLED, STOPPED}:
+            return state
+    return ""
 
 
 class _EventPrinter:

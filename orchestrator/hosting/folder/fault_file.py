@@ -17,6 +17,7 @@ from raftcache.protocol.fault_rules import StoredRules
 from ...admin.faults import FaultList
 from ...admin.links import rules_for
 from ...files import format_json, replace_file
+from .fault_log import log_changes
 from .paths import Paths
 from .state import load_existing, locked
 
@@ -31,6 +32,7 @@ class FaultFile:
 
     def __init__(self, paths: Paths) -> None:
         """Read the file. If it is missing, damaged or of an earlier run, there are no faults."""
+        self._paths = paths
         self._path = paths.run / FAULT_FILE
         state = load_existing(paths)
         self._run_id = state.run_id
@@ -46,12 +48,12 @@ class FaultFile:
         self.faults = self._stored.with_nodes([node.name for node in state.nodes])
 
     def save(self, faults: FaultList) -> None:
-        """Replace the list, and with it the rules of all nodes.
+        """Replace the list, and with it the rules of all nodes. Log what that changes.
 
         Raises:
             DiskFull: the file is unchanged.
         """
-        self.faults = faults
+        before, self.faults = self.faults, faults
         if faults == self._stored or not (faults or self._stored):
             return
         links = faults.link_state()
@@ -65,6 +67,7 @@ class FaultFile:
         )
         replace_file(self._path, format_json(contents))
         self._stored = faults
+        log_changes(self._paths, before, faults)
 
 
 @contextmanager

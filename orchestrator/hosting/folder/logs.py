@@ -37,14 +37,14 @@ def last_lines(path: Path, count: int) -> list[str]:
 
 
 def last_lines_with_crashes(paths: Paths, names: list[str], count: int) -> dict[str, list[str]]:
-    """Return the last lines of each process, including what supervisord knows of its crashes."""
+    """Return the last lines of each process, including its crashes and injected faults."""
     parser = CrashParser()
     files = rotated_files(paths.supervisor_log)
     lines = [line for file in files for line in last_lines(file, _SUPERVISOR_LINES)]
     incidents = list(filter(None, map(parser.parse, lines)))
     found = {}
     for name in names:
-        crashes = [incident.line for incident in incidents if incident.process == name]
+        crashes = [incident.line for incident in incidents if name in incident.names]
         # A line without a time sorts first, so it stays with the line before it.
         merged = heapq.merge(last_lines(paths.log(name), count), crashes, key=stamp_of)
         found[name] = list(deque(merged, maxlen=count))
@@ -67,7 +67,7 @@ class CrashFollower:
     def new_incidents(self, names: list[str]) -> list[Incident]:
         """Return the incidents of these processes since the previous call."""
         incidents = filter(None, map(self._parser.parse, self._tail.new_lines()))
-        return [incident for incident in incidents if incident.process in names]
+        return [incident for incident in incidents if set(incident.names) & set(names)]
 
 
 class LogFollower:
@@ -83,7 +83,8 @@ class LogFollower:
         """Return (name, line) for the lines of these processes since the previous call."""
         for name in set(names) - set(self._tails):
             self._tails[name] = LogTail(self._paths.log(name), WHOLE_FILE)
-        crashes = [(crash.process, crash.line) for crash in self._crashes.new_incidents(names)]
+        incidents = self._crashes.new_incidents(names)
+        crashes = [(name, one.line) for one in incidents for name in one.names if name in names]
         logs = {name: list(map(PROGRAM.restate, self._tails[name].new_lines())) for name in names}
         return [*crashes, *in_order_of_time(logs)]
 

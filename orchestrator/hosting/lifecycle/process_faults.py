@@ -22,6 +22,7 @@ from ...progress import polling
 from ..access import describe_used_ports, observe_once, require_running
 from ..config.spec import GATEWAY
 from ..folder.fault_file import FaultFile, update_faults
+from ..folder.fault_log import log_fault
 from ..folder.paths import Paths
 from ..folder.state import load_existing, locked, save_if_possible
 from ..processes.process import wait_paused
@@ -129,11 +130,11 @@ def _apply_states(paths: Paths, states: dict[str, str], *, may_start: bool) -> R
         supervisor.start_program(name)
     if started:
         processes = find_processes(supervisor, alive)
-    pause_processes({name: found for name, found in processes.items() if states[name] == PAUSED})
+    pause_processes(paths, {name: one for name, one in processes.items() if states[name] == PAUSED})
     return Restored(at_ms, states, started, resumed)
 
 
-def pause_processes(processes: Mapping[str, Process]) -> None:
+def pause_processes(paths: Paths, processes: Mapping[str, Process]) -> None:
     """Send SIGSTOP to processes, and wait until they are paused.
 
     If supervisord has only just forked a process, this first waits for its ``exec``.
@@ -142,7 +143,9 @@ def pause_processes(processes: Mapping[str, Process]) -> None:
         for _ in polling(_SIGNAL_SECONDS, 0.001):
             if f"{name}.json" in arguments_of(process.pid) or not is_alive(process):
                 break
-        send(process, signal.SIGSTOP)
+        was_running = not _is_paused(process)
+        if send(process, signal.SIGSTOP) and was_running:
+            log_fault(paths, "paused", [name], "was paused by a command")
     wait_paused(list(processes.values()), _SIGNAL_SECONDS)
 
 

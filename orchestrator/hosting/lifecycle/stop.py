@@ -41,7 +41,7 @@ from ..processes.runs import Run, belongs_to, find_runs, run_in
 from ..supervision.schedulers import await_schedulers
 from ..supervision.supervisor import Supervisor
 from .final_snapshots import take_final_snapshots
-from .link_rules import heal_disks
+from .link_rules import heal_disks, log_end_of_faults
 
 GRACE_SECONDS = 5.0
 """Time for a node to transfer the leadership, sync its log and end, before it gets SIGKILL."""
@@ -247,6 +247,7 @@ def end_run(
     leftovers = _await_no_leftovers(paths, state)
     if not leftovers.found and paths.state.is_dir():
         paths.password.unlink(missing_ok=True)
+        log_end_of_faults(paths)
         state.run_id = ""
         state.supervisor = None
         save_if_possible(paths, state)

@@ -1,13 +1,14 @@
-"""Incidents in log files: the start and end of each alarm, and the crashes of processes.
+"""Incidents in log files: the start and end of each alarm and injected fault, and crashes.
 
 Nodes and gateways log alarms. A process that crashes cannot log that, so crashes are read from
-the log of supervisord.
+the log of supervisord. Commands add the faults that they inject to that log.
 """
 
 import re
 import time
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 
 from raftcache.common.process.log_tail import READ_BYTES_MAX, LogTail
 from raftcache.common.text.names import GATEWAY
@@ -22,6 +23,9 @@ _NO_STATE: Final = re.compile(r"holds no state of a node: (\S+) is missing")
 CRASH_LOOP_MS: Final = 60_000
 """A process keeps crashing if it has crashed twice in a row within this time."""
 OUT_OF_MEMORY: Final = "was killed by the kernel for lack of memory"
+FAULTS: Final = frozenset({"down", "paused", "silent", "cut", "disturbed", "alarm"})
+"""The values of ``what`` with which a fault begins, in incidents and in the event ``history``."""
+_OF_PROCESSES: Final = frozenset({"down", "started", "paused", "resumed"})
 
 _STAMP: Final = r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})"
 _ALARM: Final = re.compile(rf"{_STAMP} \w+ alarm (started|ended) on (\S+): (.+)")
@@ -29,6 +33,7 @@ _SPAWNED: Final = re.compile(rf"{_STAMP} \w+ spawned: '(\S+)'")
 _ENDED: Final = re.compile(rf"{_STAMP} \w+ (exited|stopped): (\S+) \(([^;()]+)")
 _GAVE_UP: Final = re.compile(rf"{_STAMP} \w+ gave up: (\S+)")
 _MEMORY_KILL: Final = re.compile(rf"{_STAMP} \w+ (\S+) {OUT_OF_MEMORY}")
+_INJECTED: Final = re.compile(rf"{_STAMP} \w+ injected \((\w+)\) on (\S+): (.+)")
 _NEW_RUN: Final = re.compile(rf"{_STAMP} \w+ supervisord started")
 _ORDERLY_ENDS: Final = frozenset({"exit status 0", "terminated by SIGTERM"})
 _REFUSED_START: Final = "exit status 78"
@@ -40,20 +45,29 @@ class Incident(NamedTuple):
     stamp: str
     """The local time, in the format of log timestamps."""
     process: str
-    what: Literal["alarm", "alarm ended", "down", "started"]
+    """Its name. A fault of links has several, with commas between them."""
+    what: str
+    """As in the event ``history``."""
     detail: str
-    """The alarm, or the rest of a sentence that begins with the name of the process."""
+    """The alarm, the sentence about a link or disk, or what follows the name of the process."""
+
+    @property
+    def names(self) -> list[str]:
+        """The processes that the incident concerns."""
+        return self.process.split(",")
 
     @property
     def is_fault(self) -> bool:
         """Whether this incident is the start of a fault rather than a recovery."""
-        return self.what in {"alarm", "down"}
+        return self.what in FAULTS
 
     @property
     def text(self) -> str:
         """The incident as a sentence."""
         if self.what in {"alarm", "alarm ended"}:
             return alarm_text(self.process, self.detail, has_started=self.is_fault)
+        if self.what not in _OF_PROCESSES:
+            return self.detail
         return f"{'the ' if self.process == GATEWAY else ''}{self.process} {self.detail}"
 
     @property
@@ -82,6 +96,11 @@ def monotonic_ms(stamp: str) -> float:
 def alarm_text(node: str, alarm: str, *, has_started: bool) -> str:
     """Return the log message for the start or the end of an alarm."""
     return f"alarm {'started' if has_started else 'ended'} on {node}: {alarm}"
+
+
+def injected_line(what: str, names: Iterable[str], detail: str) -> str:
+    """Return the line of supervisord's log for an injected fault or its end."""
+    return f"{present_stamp()} INFO injected ({what}) on {','.join(names)}: {detail}\n"
 
 
 def parse_alarm(line: str) -> Incident | None:
@@ -142,7 +161,7 @@ def last_memory_kills(supervisor_log: Path) -> list[Incident]:
 
 
 class CrashParser:
-    """Finds crashes, kills and restarts in supervisord's log. Pass it the lines in order."""
+    """Finds crashes, injected faults and restarts in supervisord's log. Pass it lines in order."""
 
     def __init__(self) -> None:
         self._running: set[str] = set()
@@ -155,6 +174,11 @@ class CrashParser:
             return self._on_start(*found.groups())
         if found := _ENDED.match(line):
             return self._on_end(*found.groups())
+        if found := _INJECTED.match(line):
+            stamp, what, names, detail = found.groups()
+            if what == "down":
+                self._down.add(names)
+            return Incident(stamp, names, what, detail)
         if found := _GAVE_UP.match(line):
             return Incident(found[1], found[2], "down", "stays down, because it fails at its start")
         if found := _MEMORY_KILL.match(line):  # The line about the end follows.

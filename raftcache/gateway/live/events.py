@@ -281,11 +281,9 @@ class _Collector:
         if not self._changes and now_ms >= self._members_ms + MEMBERS_MS:
             self._held.append(self._members(now_ms, now_ms))
         due = sorted(self._take_due(now_ms, until_ms), key=order_of)
-        return [
-            told
-            for event in due
-            for told in (*self._narrator.add(event), *self._tracker.add(event))
-        ]
+        told = [one for raw in due for one in (*self._narrator.add(raw), *self._tracker.add(raw))]
+        self._incidents.keep(told)
+        return told
 
     def _take_due(self, now_ms: float, until_ms: float) -> list[dict[str, Any]]:
         """Remove the events that are old enough; return them with the times of this host."""

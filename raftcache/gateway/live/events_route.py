@@ -15,7 +15,6 @@ from raftcache.gateway.http.call import RouteCall
 from raftcache.gateway.http.event_streams import Events, StreamEvent
 from raftcache.gateway.http.responses import HttpError
 from raftcache.gateway.http.urls import checked_prefix
-from raftcache.monitoring.health.history import Line
 
 from .context import LiveContext
 
@@ -50,10 +49,10 @@ async def last_hour(context: LiveContext, _: RouteCall) -> list[msgspec.Raw]:
     return context.last_hour.events
 
 
-async def incidents(context: LiveContext, _: RouteCall) -> list[Line]:
-    """Return the latest alarms and crashes, also from before the start of the gateway."""
+async def incidents(context: LiveContext, _: RouteCall) -> list[object]:
+    """Return the latest incidents, also from before the gateway's start, and the listed events."""
     await context.incidents.read_logs()
-    return context.incidents.lines()
+    return [*context.incidents.lines(), *context.incidents.events()]
 
 
 async def _frames(context: LiveContext, after: int, prefix: bytes | None) -> Events:

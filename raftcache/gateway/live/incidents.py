@@ -1,16 +1,19 @@
-"""Collects the alarms and crashes in the cluster's log files, which outlast the gateway.
+"""Collects the alarms, crashes and injected faults in the log files, which outlast the gateway.
 
 The gateway also logs the changes of alarms that are missing in these files. Some alarms compare
 several nodes, a node that restarts forgets its alarms, and the logs of other hosts cannot be read.
+
+For the hour that the page covers, this also keeps the events that it lists, such as elections.
 """
 
 import asyncio
 import logging
-from collections import Counter
+import time
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -34,6 +37,10 @@ from .logs import log_paths
 
 KEPT_MAX: Final = 100
 """The number of incidents kept per log. Frequent incidents do not displace rare incidents."""
+KEPT_MS: Final = 3_600_000
+RECENT_MAX: Final = 2_000
+"""How many faults, and how many listed events, are kept for :data:`KEPT_MS` in any case."""
+_LISTED: Final = frozenset({"history", "election", "transfer"})
 TOGETHER_MS: Final = 2_000
 """The same alarm on several nodes within this time is listed once."""
 _COMPARING_ALARMS: Final = frozenset({Alarm.NEVER_EVICT_DIFFERS, Alarm.TRUSTED_KEYS_DIFFER})
@@ -48,6 +55,8 @@ class Incidents:
         self.count = 0
         self._context = context
         self._by_log: dict[str, list[Incident]] = {}
+        self._faults: deque[Incident] = deque(maxlen=RECENT_MAX)
+        self._events: deque[Mapping[str, Any]] = deque(maxlen=RECENT_MAX)
         self._tails: dict[str, LogTail] = {}
         self._crashes = CrashParser()
         self._reading = asyncio.Lock()
@@ -57,13 +66,27 @@ class Incidents:
         """The nodes and codes for which the logs disagreed with the previous sample."""
         self._uptimes_ms: dict[str, float] = {}
 
+    def keep(self, events: Iterable[Mapping[str, Any]]) -> None:
+        """Keep those of these events that the page lists."""
+        listed = [event for event in events if event.get("kind") in _LISTED]
+        self._events += listed
+        self.count += len(listed)
+
+    def events(self) -> list[Mapping[str, Any]]:
+        """Return the kept events of the last hour."""
+        return [event for event in self._events if _is_recent(event["t_ms"])]
+
     def lines(self) -> list[Line]:
         """Return the incidents, oldest first."""
         incidents = [incident for found in self._by_log.values() for incident in found]
+        kept = set(incidents)
+        incidents += [
+            one for one in self._faults if one not in kept and _is_recent(monotonic_ms(one.stamp))
+        ]
         lines: list[Line] = []
         last_positions: dict[str, int] = {}
         for code, incident in _in_words(sorted(incidents, key=attrgetter("stamp"))):
-            line = _line_of(incident, [incident.process])
+            line = _line_of(incident, incident.names)
             position = last_positions.get(code)
             if position is not None and _is_same_change(lines[position], line):
                 first = lines[position]
@@ -99,6 +122,10 @@ class Incidents:
 
     def _add(self, log: str, incident: Incident) -> None:
         self.count += 1
+        if log == SUPERVISOR:
+            self._faults.append(incident)
+            if incident.what not in {"down", "started"}:
+                return  # Only commands cause these, and nobody looks for them days later.
         kept = self._by_log.setdefault(log, [])
         kept.append(incident)
         if len(kept) > KEPT_MAX:
@@ -147,6 +174,10 @@ class Incidents:
         # This change is the latest, even if the clock was set back.
         self._alarms.get(incident.process, {}).pop(code_of(incident.detail), None)
         self._add(GATEWAY, incident)
+
+
+def _is_recent(at_ms: float) -> bool:
+    return at_ms >= time.monotonic() * 1_000 - KEPT_MS
 
 
 def _in_words(incidents: Iterable[Incident]) -> Iterator[tuple[str, Incident]]:

@@ -1,7 +1,7 @@
 """Samples health and load all the time, so that a page has the last hour when it is opened.
 
 The sampler polls the status of the nodes. Subscribing to their live events would cost an idle
-cluster much more.
+cluster much more. It only subscribes to the few events of Raft, for the list of elections.
 """
 
 import asyncio
@@ -9,10 +9,12 @@ import logging
 import time
 from collections import deque
 from collections.abc import Mapping
+from contextlib import closing
 from typing import Any, Final
 
 import msgspec
 
+from raftcache.client.raw import EventSubscription
 from raftcache.gateway.api.context import Context
 from raftcache.monitoring.health.load import LoadMeter
 from raftcache.monitoring.health.observations import (
@@ -24,13 +26,14 @@ from raftcache.monitoring.health.observations import (
 )
 from raftcache.monitoring.health.tracker import PROCESS_STATES
 from raftcache.monitoring.health.verdict import assess
+from raftcache.monitoring.narration.event_times import EventTimes, now_us
+from raftcache.monitoring.narration.stream import Narrator, order_of, time_of
 from raftcache.status import Status, statuses_of
 
-from .incidents import Incidents
+from .incidents import KEPT_MS, Incidents
 from .logs import failure_of
 from .processes import ProcessWatch
 
-KEPT_MS: Final = 3_600_000
 SAMPLE_SECONDS: Final = 5.0
 """The least time between two samples."""
 NODE_SECONDS: Final = 1.0
@@ -42,6 +45,8 @@ RECHECK_SECONDS: Final = 0.5
 """The time until the next sample if the leader was just lost. An election is over by then."""
 VALID_SAMPLES: Final = 3
 """If this many samples in a row are missing, the page shows a gap."""
+EVENTS_MAX: Final = 2_000
+"""How many events of each node are read with one sample."""
 
 _log = logging.getLogger("raftcache.gateway")
 
@@ -56,6 +61,9 @@ class LastHour:
         self._meter = LoadMeter()
         self._has_leader = self._has_lost_leader = False
         self._processes = ProcessWatch()
+        self._subscription = EventSubscription((b"raft",), context.settings.key)
+        self._times = EventTimes()
+        self._narrator = Narrator()
         self._events: deque[tuple[float, msgspec.Raw]] = deque()
         """Pairs of time and event.
 
@@ -78,22 +86,37 @@ class LastHour:
 
     async def record(self) -> None:
         """Take samples until this is cancelled."""
-        while True:
-            began = time.monotonic()
-            self._has_lost_leader = False
-            try:
-                await self._sample()
-            except Exception:  # noqa: BLE001 - clients are served without it
-                _log.exception("a sample is left out because of an error in the gateway")
-            await asyncio.sleep(began + self.next_seconds - time.monotonic())
+        with closing(self._subscription):
+            while True:
+                began = time.monotonic()
+                self._has_lost_leader = False
+                try:
+                    await self._sample()
+                except Exception:  # noqa: BLE001 - clients are served without it
+                    _log.exception("a sample is left out because of an error in the gateway")
+                await asyncio.sleep(began + self.next_seconds - time.monotonic())
 
     async def _sample(self) -> None:
         if nodes := self._context.nodes:
-            at_ms = time.monotonic() * 1_000
+            at_ms, asked_us = time.monotonic() * 1_000, now_us()
             replies = await asyncio.gather(*map(self._context.status_of, nodes))
             by_node = {node.id: reply for node, reply in zip(nodes, replies, strict=True)}
             self.add(at_ms, by_node)
-            await self._incidents.on_sample(statuses_of(by_node))
+            statuses = statuses_of(by_node)
+            await self._incidents.on_sample(statuses)
+            if self._context.settings.http:
+                self._keep_elections(asked_us, statuses)
+
+    def _keep_elections(self, asked_us: float, statuses: Mapping[str, Status]) -> None:
+        """Read the events of Raft since the last sample. Samples alone would miss elections."""
+        self._subscription.connect([node.events for node in self._context.nodes if node.events])
+        events = list(self._subscription.receive(EVENTS_MAX))
+        if not self._is_local:
+            for name, status in statuses.items():
+                self._times.on_reply(name, asked_us, status)
+            events = list(map(self._times.convert, events))
+        for event in sorted(events, key=order_of):
+            self._incidents.keep(self._narrator.add({**event, "t_ms": time_of(event)}))
 
     def add(self, at_ms: float, replies: Mapping[str, Mapping[str, Any] | None]) -> None:
         """Add a sample from each node's ``status`` reply, which is None for a silent node."""

@@ -59,7 +59,7 @@ class LogFollower:
         if self.node != SUPERVISOR:
             return (self._event(self.node, line) for line in lines)
         incidents = filter(None, map(self._crashes.parse, lines))
-        return (self._event(incident.process, incident.line) for incident in incidents)
+        return (self._event(name, one.line) for one in incidents for name in one.names)
 
     def _event(self, process: str, line: str) -> dict[str, Any]:
         """Return a line with its time. Lines without one belong to the line before."""

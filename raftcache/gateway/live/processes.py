@@ -79,9 +79,10 @@ class ProcessChange(NamedTuple):
 
 
 class ProcessWatch:
-    """Watches the processes of the nodes."""
+    """Watches the processes of the nodes. ``ending`` replaces :func:`injected_ending`."""
 
-    def __init__(self) -> None:
+    def __init__(self, ending: Callable[[str], str] | None = None) -> None:
+        self._ending_of = ending
         self.states: dict[str, ProcessState] = {}
         """The last known state of each process, by node."""
         self._pids: dict[str, int] = {}
@@ -150,7 +151,7 @@ class ProcessWatch:
         if found.state == "ended":
             if self._heard_ms.get(node, 0.0) > down_ms:
                 return ProcessState("running", 0)  # A new one, whose number is not known yet.
-            if ending := self._endings.get(node) or injected_ending(node):
+            if ending := self._endings.get(node) or (self._ending_of or injected_ending)(node):
                 self._endings[node] = ending
                 return ProcessState(ending, 0)
         return found

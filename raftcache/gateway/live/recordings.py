@@ -84,4 +84,5 @@ def _as_unknown(health: Health) -> Health:
         for node in health.nodes
     )
     summary = "the recording does not tell who leads at this time"
-    return replace(health, verdict="unknown", summary=summary, nodes=nodes)
+    unknown = replace(health, verdict="unknown", summary=summary, nodes=nodes)
+    return replace(unknown, writes="", problems=(), tolerance="", advice=(), next_command="")

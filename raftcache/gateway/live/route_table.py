@@ -88,9 +88,9 @@ LIVE_ROUTES: Final = (
         "GET",
         "/api/v1/events/incidents",
         events_route.incidents,
-        "List the latest alarms and crashes",
+        "List the latest alarms, crashes, faults and elections",
         role=Role.READ,
-        responses={OK: Content("An array with the fields of the event `history`, oldest first.")},
+        responses={OK: Content("An array of incidents, and then of events.")},
     ),
     Route(
         "POST",

@@ -4,15 +4,16 @@ A partition reaches the nodes one by one, and several nodes are killed one by on
 collected until there was none for :data:`SETTLE_MS`.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 
 from raftcache.alarms import code_of, memory_problem_of, sentence_of
+from raftcache.common.formats.incidents import FAULTS
 from raftcache.common.text.names import in_order, join_names
 
-from .links import Pair, cuts_of, describe_cuts, partition_of
+from .links import Pair, cuts_of, describe_cuts, groups_of, partition_of
 from .model import Health, Link, NodeHealth
 
 SETTLE_MS: Final = 300
@@ -22,7 +23,6 @@ SILENCE_MS: Final = 1_000
 """A shorter silence is no fault. A node that is being stopped is silent for a moment."""
 _PARTS_MAX: Final = 3
 """More cuts or links than these are counted instead of listed."""
-_FAULTS: Final = frozenset({"down", "paused", "silent", "cut", "disturbed", "alarm"})
 
 
 class Line(msgspec.Struct, frozen=True, kw_only=True):
@@ -223,31 +223,45 @@ class History:
         return kept | {(link.source, link.target): link for link in health.links}
 
     def _link_lines(self, at_ms: float) -> Iterator[Line]:
-        links = self._links
+        assert self._health is not None, "links come from a judgement"
         before = {
             pair: link for pair, link in self._described.items() if set(pair) <= set(self._nodes)
         }
-        new = [link for pair, link in links.items() if before.get(pair) != link]
-        if cuts := [link for link in new if link.is_cut]:
-            yield _line(at_ms, "cut", _ends(cuts), self._describe_cuts())
-        if disturbed := [link for link in new if not link.is_cut]:
-            yield _line(at_ms, "disturbed", _ends(disturbed), _describe_disturbed(disturbed))
-        if not new and (healed := [link for pair, link in before.items() if pair not in links]):
-            which = f"links of {join_names(_ends(healed))}" if links else "all links"
-            yield _line(at_ms, "healed", _ends(healed), f"{which} are healed")
+        answering = [node.id for node in self._health.nodes if node.role is not None]
+        return link_lines(at_ms, before, self._links, list(self._nodes), answering)
 
-    def _describe_cuts(self) -> str:
-        assert self._health is not None, "links come from a judgement"
-        cuts = cuts_of(self._links.values())
-        names = list(self._nodes)
-        if groups := partition_of(cuts, names):
-            return _describe_partition(groups)
-        parts = [part.removeprefix("cut: ") for part in describe_cuts(cuts, names)]
-        if len(parts) <= _PARTS_MAX:
-            return f"links are cut: {'; '.join(parts)}"
-        if self._health.groups[1:]:
-            return _describe_partition([group.nodes for group in self._health.groups])
-        return f"{len({frozenset(pair) for pair in cuts})} links are cut"
+
+def link_lines(
+    at_ms: float,
+    before: Mapping[Pair, Link],
+    links: Mapping[Pair, Link],
+    names: Sequence[str],
+    answering: Sequence[str],
+) -> Iterator[Line]:
+    """Describe how the faulty links between these nodes have changed."""
+    if healed := [link for pair, link in before.items() if pair not in links]:
+        text = f"healed: {_name_links(healed)}" if links else "all links are healed"
+        yield _line(at_ms, "healed", _ends(healed), text)
+    new = [link for pair, link in links.items() if before.get(pair) != link]
+    if cuts := [link for link in new if link.is_cut]:
+        yield _line(at_ms, "cut", _ends(cuts), _describe_cuts(links, names, answering))
+    if disturbed := [link for link in new if not link.is_cut]:
+        effects = "; ".join(dict.fromkeys(link.text for link in disturbed))
+        yield _line(at_ms, "disturbed", _ends(disturbed), f"{_name_links(disturbed)}: {effects}")
+
+
+def _describe_cuts(
+    links: Mapping[Pair, Link], names: Sequence[str], answering: Sequence[str]
+) -> str:
+    cuts = cuts_of(links.values())
+    if groups := partition_of(cuts, names):
+        return _describe_partition(groups)
+    parts = [part.removeprefix("cut: ") for part in describe_cuts(cuts, names)]
+    if len(parts) <= _PARTS_MAX:
+        return f"links are cut: {'; '.join(parts)}"
+    if (groups := groups_of(cuts, names, answering))[1:]:
+        return _describe_partition(groups)
+    return f"{len({frozenset(pair) for pair in cuts})} links are cut"
 
 
 def _describe_partition(groups: Sequence[Sequence[str]]) -> str:
@@ -258,19 +272,21 @@ def _describe_partition(groups: Sequence[Sequence[str]]) -> str:
 
 
 def _line(at_ms: float, what: str, names: Sequence[str], text: str) -> Line:
-    return Line(t_ms=at_ms, what=what, is_fault=what in _FAULTS, nodes=in_order(names), text=text)
+    return Line(t_ms=at_ms, what=what, is_fault=what in FAULTS, nodes=in_order(names), text=text)
 
 
 def _ends(links: Sequence[Link]) -> list[str]:
     return in_order({name for link in links for name in (link.source, link.target)})
 
 
-def _describe_disturbed(links: Sequence[Link]) -> str:
+def _name_links(links: Sequence[Link]) -> str:
+    """List a few links. Count more, and name the node that all of them have in common."""
     ways: dict[frozenset[str], str] = {}
     for link in links:
         ends = frozenset((link.source, link.target))
         ways[ends] = (
             " <-> ".join(in_order(ends)) if ends in ways else f"{link.source} -> {link.target}"
         )
-    shown = ", ".join(ways.values()) if len(ways) <= _PARTS_MAX else f"{len(ways)} links"
-    return f"{shown}: {'; '.join(dict.fromkeys(link.text for link in links))}"
+    if len(ways) <= _PARTS_MAX:
+        return ", ".join(ways.values())
+    return " of ".join([f"{len(ways)} links", *frozenset.intersection(*ways)])

@@ -23,6 +23,7 @@ from ....admin.observe.view import ASK_SECONDS, ClusterView
 from ....errors import EXIT_CONFIGURATION, CheckFailed, OrchestratorError, UsageError
 from ....hosting.access import LocalAccess
 from ....hosting.folder.fault_file import FaultFile
+from ....hosting.folder.fault_log import log_fault
 from ....hosting.membership.commands import begin
 from ....hosting.readiness import StartFailure, find_unrecoverable
 from ....hosting.supervision.supervisor import Supervisor
@@ -150,6 +151,7 @@ class DamagedNodes:
             except (OSError, StorageError) as error:
                 raise CheckFailed(f"the {file} of {name} can't be damaged: {error}") from error
             fault.damage[name] = f"{name}: {words}"
+            log_fault(self._paths, "disturbed", [name], f"the files of {name} are damaged: {words}")
             self.damaged[name] = fault
 
     def _refusal(self, name: str) -> str:

@@ -2,13 +2,12 @@
 
 import { element, reconcile, write } from "./dom.js";
 import { elapsed } from "./format.js";
+import { isDescribed } from "./recording.js";
 import { countUntil } from "./search.js";
 import { latestAndWorst } from "./shorten.js";
 import { icon } from "./signs.js";
 
 const SHOWN = 60;
-const SAME_CRASH_MS = 2000;
-const SAME_INCIDENT_MS = 12000; // the gateway logs some changes of alarms only after two samples
 const UNKNOWN_CAUSE = /killed, or ha(s|ve) crashed$/; // the log of supervisord tells more
 const STEP_SECONDS = 2;
 const MARGIN_MS = 2;
@@ -64,12 +63,6 @@ export class Feed {
     if (election.began_ms >= this.page.recording.first_ms) more.append(replay);
     item.append(reasons);
   }
-}
-
-/* Tells whether the other source, live events or log files, has the same incident. */
-function isDescribed({ t_ms, what, nodes }, others) {
-  const near = others.filter((event) => event.what === what && Math.abs(event.t_ms - t_ms) < (what === "down" ? SAME_CRASH_MS : SAME_INCIDENT_MS));
-  return nodes.every((name) => near.some((event) => event.nodes.includes(name)));
 }
 
 /* A failover lasts from the loss of a leader, so it includes the time that the others need to notice that.

@@ -1,7 +1,7 @@
 /* The top of the page: the verdict of the gateway, and the state of the connection to it. */
 
 import { byId, set, write } from "./dom.js";
-import { icon, shownVerdict, signOfVerdict } from "./signs.js";
+import { icon, shownVerdict, signOfVerdict, wordOfVerdict } from "./signs.js";
 import { counted } from "./widgets.js";
 
 const CONNECTION = {
@@ -16,7 +16,7 @@ const CONNECTION = {
 
 export function drawHeader(page, view) {
   const [tone, text] = CONNECTION[page.isPast && !page.isRecording ? "past" : page.connectionState];
-  write(set(byId("connection"), { class: `badge ${tone}` }), text);
+  write(set(byId("connection"), { class: `badge ${tone}` }), page.recording.isCut ? `${text}, without its incomplete last line` : text);
   write(byId("name"), page.recording.cluster);
   const needsToken = page.connectionState === "refused" || (page.access.isReadOnly && page.connectionState !== "forbidden");
   set(byId("token-button"), { class: needsToken ? "primary" : null });
@@ -76,7 +76,7 @@ function drawVerdict({ verdict, writes, leader, may_fail, problems = [], evictio
     class: sign.tone, title: [...headlines, sentence].join("\n"),
     "data-icon": sign.icon, "data-verdict": verdict, "data-leader": leader?.id ?? "", "data-may-fail": may_fail ?? "",
   });
-  const word = shown === "ok" ? "OK" : shown[0].toUpperCase() + shown.slice(1);
+  const word = shown === "ok" ? "OK" : wordOfVerdict(shown).replace(/^./, (letter) => letter.toUpperCase());
   write(byId("verdict-word"), needsAttention ? (problems.length ? "Degraded" : "Backlog") : word);
   write(byId("problems"), headlines.length ? `${headlines.join("; ")}.` : "");
   write(byId("summary"), sentence);

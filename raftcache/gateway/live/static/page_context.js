@@ -91,11 +91,11 @@ export class PageContext {
     return this.player.replay(script);
   }
 
-  /* Shows a recorded run instead of the cluster. */
+  /* Shows a recorded run instead of the cluster. At its end, the charts and the list have all of it. */
   open(recording) {
     this.recording = recording;
     this.connection.end();
-    this.player.seek(recording.first_ms, { play: true, speed: 1 });
+    this.player.seek(recording.last_ms, { speed: 1 });
   }
 
   take(events) {
@@ -118,14 +118,16 @@ export class PageContext {
     }
   }
 
-  /* Loads the alarms and crashes when the gateway has counted a new incident. */
+  /* Loads the incidents, and the listed events of the last hour, when the gateway has counted a new one. */
   async updateIncidents() {
     const count = this.recording.members.at(-1)?.incidents;
     if (count === undefined || count === this.incidentCount) return;
     this.incidentCount = count;
     try {
-      const incidents = count ? await ask(this.access, "GET", "events/incidents") : [];
-      if (!this.isRecording && count === this.incidentCount) this.recording.incidents = incidents.map((line) => ({ ...line, kind: "incident" }));
+      const listed = count ? await ask(this.access, "GET", "events/incidents") : [];
+      if (this.isRecording || count !== this.incidentCount) return;
+      this.recording.incidents = [];
+      this.recording.addAll(listed.map((event) => ({ kind: "incident", ...event })));
     } catch (error) {
       if (!(error instanceof Failure)) throw error; // otherwise the next connection tries again
     }

@@ -78,9 +78,17 @@ export class Player {
     const times = [from_ms, ...between(captions.map((caption) => caption.t_ms), from_ms, end_ms), end_ms];
     const pace = stepwise(times, stops, (1000 * seconds) / (times.length - 1));
     return new Promise((onEnd) => {
-      const script = { captions, only, onEnd, end: 1000 * seconds + LINGER_MS };
+      const script = { times, captions, only, onEnd, end: 1000 * seconds + LINGER_MS };
       this.change({ isLive: false, isPlaying: true, pace, script }, from_ms);
     });
+  }
+
+  /* Pauses at the next or previous step of the replay. Returns whether there is one. */
+  step(direction) {
+    const [now, times] = [this.time(), this.script?.times ?? []];
+    const t = direction > 0 ? times.find((time) => time > now) : times.findLast((time) => time < now);
+    if (t !== undefined) this.change({ isPlaying: false, script: this.script }, t);
+    return t !== undefined;
   }
 
   get hasReplayed() {

@@ -49,11 +49,11 @@ export class Plots {
   }
 
   draw(recording, view, span_ms = KEPT_MS) {
-    const { loads, feed } = recording;
+    const { loads } = recording;
     const to = view.t;
     const points = loads.slice(countUntil(loads, to - span_ms), countUntil(loads, to));
     const from = Math.min(points[0]?.t_ms ?? to, to - SPAN_MS_MIN);
-    const marks = feed.filter((event) => event.is_fault && event.t_ms >= from && event.t_ms <= to).map((event) => event.t_ms);
+    const marks = recording.marks().filter((event) => event.is_fault && event.t_ms >= from && event.t_ms <= to).map((event) => event.t_ms);
     const gaps = recording.periods().filter((period) => signOfVerdict(period.verdict).tone === "bad" && period.to > from && period.from < to);
     const latest = view.summary && to - points.at(-1)?.t_ms < (points.at(-1)?.valid_ms ?? VALID_MS) ? points.at(-1) : null;
     for (const { kind, chart } of this.charts) {

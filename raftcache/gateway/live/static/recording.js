@@ -14,6 +14,8 @@ const DETAILS_KEPT_MS = 10 * 60 * 1000;
 const SUMMARIES = new Set(["health", "load", "members", "history", "election", "transfer"]); // all else is a detail
 const NEAR_MS = 1500; // a sample is not needed this near to a live event of its kind
 export const VALID_MS = 5000; // the gateway repeats `health` and `load` every second
+const SAME_FAULT_MS = 3000;
+const SAME_ALARM_MS = 12000; // the gateway logs some changes of alarms only after two samples
 const NOTICED_MS = 2000; // the gateway notices the loss of a leader within this time
 const DATE = new Intl.DateTimeFormat("en", { month: "short", day: "numeric" });
 const LOG_ENTRIES = 12; // as many as a state has
@@ -26,6 +28,19 @@ const isSample = (event) => event?.valid_ms !== undefined;
 
 /* Tells whether nothing is missing between two events `health` or `load`. */
 export const areAdjacent = (earlier, later, valid_ms = VALID_MS) => later.t_ms - earlier.t_ms < (earlier.valid_ms ?? later.valid_ms ?? valid_ms);
+
+/* Tells whether the other source, live events or log files, has the same incident. `others` are sorted by time. */
+export function isDescribed({ t_ms, what, nodes }, others) {
+  const span_ms = what.startsWith("alarm") ? SAME_ALARM_MS : SAME_FAULT_MS;
+  const near = others.slice(countUntil(others, t_ms - span_ms), countUntil(others, t_ms + span_ms)).filter((event) => event.what === what);
+  return nodes.every((name) => near.some((event) => event.nodes.includes(name)));
+}
+
+/* A gateway tells the events of the last hour again, and after its restart the last election. */
+function isRepeated(event, earlier) {
+  const distance = Math.abs(earlier.t_ms - event.t_ms);
+  return earlier.kind === event.kind && (event.kind === "election" ? earlier.term === event.term && distance < 1000 : earlier.text === event.text && distance < 100);
+}
 
 export class Recording {
   constructor() {
@@ -40,6 +55,7 @@ export class Recording {
     this.last_ms = null;
     this.trimmed_ms = -Infinity;
     this.cluster = "";
+    this.isCut = false; // whether the last line of its file was incomplete
     this.wallOffset_ms = null;
   }
 
@@ -52,8 +68,8 @@ export class Recording {
   add(event) {
     const { kind, t_ms } = event;
     if (typeof t_ms !== "number") return;
-    // A gateway that has restarted tells the last election again.
-    if (kind === "election" && this.feed.some((earlier) => earlier.kind === kind && earlier.term === event.term && Math.abs(earlier.t_ms - t_ms) < 1000)) return;
+    if (kind === "incident") return insert(this.incidents, event);
+    if (LISTS[kind] === "feed" && this.feed.some((earlier) => isRepeated(event, earlier))) return;
     if (["health", "load"].includes(kind) && !this.makeRoom(this[LISTS[kind]], event)) return;
     insert(this.events, event);
     if (kind === "log") insert(this.logs, event);
@@ -227,9 +243,21 @@ export class Recording {
     return { leader: periods[last]?.leader, lostQuorum, lost_ms: step_ms ? step_ms + (t_ms % 1) : noticed_ms };
   }
 
-  /* Returns the next or previous event of the feed, seen from a time. */
+  /* Returns the events and incidents that have a place on the time axis. */
+  marks() {
+    const logged = this.incidents.filter((incident) => !isDescribed(incident, this.feed));
+    return [...this.feed, ...logged].filter(({ t_ms }) => t_ms >= this.first_ms).sort((a, b) => a.t_ms - b.t_ms);
+  }
+
+  /* Returns the next or previous of these, seen from a time. */
   neighbour(t, direction) {
-    const index = countUntil(this.feed, direction > 0 ? t + 0.5 : t - 0.5);
-    return this.feed[direction > 0 ? index : index - 1] ?? null;
+    const marks = this.marks();
+    const index = countUntil(marks, direction > 0 ? t + 0.5 : t - 0.5);
+    return marks[direction > 0 ? index : index - 1] ?? null;
+  }
+
+  /* Returns all that a file needs to show the same again. The feed may have an event that `trim` has removed. */
+  saved() {
+    return [...this.events.filter(({ kind }) => LISTS[kind] !== "feed"), ...this.feed, ...this.incidents].sort((a, b) => a.t_ms - b.t_ms);
   }
 }

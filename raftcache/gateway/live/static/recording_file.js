@@ -9,7 +9,7 @@ const STATE_MS = 500;
 
 /* Offers a recording as a file. */
 export function saveRecording(recording) {
-  const lines = recording.events.map((event) => JSON.stringify(event));
+  const lines = recording.saved().map((event) => JSON.stringify(event));
   const file = new Blob([lines.join("\n"), "\n"], { type: "application/jsonl" });
   const link = element("a", { href: URL.createObjectURL(file), download: `${recording.cluster || "cluster"}-events.jsonl` });
   link.click();
@@ -20,7 +20,9 @@ export function saveRecording(recording) {
 export async function readRecording(file, access) {
   const recording = new Recording();
   try {
-    recording.addAll((await file.text()).split("\n").filter((line) => line.trim()).map((line) => JSON.parse(line)));
+    const lines = (await file.text()).split("\n").filter((line) => line.trim());
+    recording.isCut = !isJson(lines.at(-1)); // its writer was interrupted, or is still running
+    recording.addAll(lines.slice(0, recording.isCut ? -1 : undefined).map((line) => JSON.parse(line)));
   } catch {
     recording.first_ms = null;
   }
@@ -29,7 +31,16 @@ export async function readRecording(file, access) {
   return recording;
 }
 
-/* Files that the page has not saved only have what the nodes have published. The gateway judges them. */
+function isJson(line) {
+  try {
+    JSON.parse(line);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/* Files without verdicts, such as those of chaos runs, only have what the nodes have published. The gateway judges them. */
 async function judge(events, access) {
   const body = JSON.stringify(essentials(events));
   const response = await access.request("POST", "api/v1/events/judge", body).catch(() => null);

@@ -53,6 +53,9 @@ export function shownVerdict({ verdict, writes }) {
   return writes && signOfVerdict(verdict).tone !== "bad" ? "outage" : verdict;
 }
 
+/* Without a majority, no node can take over. That is an outage, whereas an election is none. */
+export const wordOfVerdict = (shown) => (["no quorum", "down"].includes(shown) ? "outage" : shown);
+
 /* Returns the sign and the note of a node with a bad disk, or null. It is worse to be down or cut off.
    An injected fault shows before the node has noticed it. Older recordings lack `disk`. */
 export function signOfDisk({ disk, disk_fault, isUp, condition }) {

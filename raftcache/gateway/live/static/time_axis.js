@@ -1,7 +1,7 @@
 /* Draws the verdict, the leader and the faults of the whole recording on one time axis. */
 
 import { colours, prepare } from "./canvas.js";
-import { signOfVerdict } from "./signs.js";
+import { signOfVerdict, wordOfVerdict } from "./signs.js";
 
 const TOP = 12;
 const BAND = 20;
@@ -30,10 +30,10 @@ export function drawTimeAxis(canvas, recording) {
     pen.fillStyle = colour(tone === "idle" ? "soft" : tone);
     pen.fillRect(left, TOP + BAND, length, 3);
     pen.fillRect(left, TOP, 1, BAND); // two periods may have the same colour
-    label(leader ? [`${leader} leads, ${verdict}`, leader] : [verdict], left, length);
+    label(leader ? [`${leader} leads, ${verdict}`, leader] : [wordOfVerdict(verdict)], left, length);
   }
   pen.fillStyle = colour("bad");
-  for (const event of recording.feed) if (event.is_fault && event.t_ms >= first_ms) drawMark(pen, x(event.t_ms), TOP - 1);
+  for (const event of recording.marks()) if (event.is_fault) drawMark(pen, x(event.t_ms), TOP - 1);
 }
 
 /* Draws the sign of a fault, with its tip at a point. */

@@ -12,7 +12,7 @@ export class TimeControls {
     for (const name of ["back", "next", "save"]) byId(name).append(icon(name));
     byId("open-label").append(icon("open"));
     byId("live").addEventListener("click", () => (page.isRecording ? location.reload() : player.goLive()));
-    byId("play").addEventListener("click", () => player.play(!player.isPlaying));
+    byId("play").addEventListener("click", () => this.togglePlay());
     byId("back").addEventListener("click", () => this.step(-1));
     byId("next").addEventListener("click", () => this.step(1));
     byId("speed").addEventListener("change", ({ target }) => player.seek(page.view().t, { play: true, speed: Number(target.value) }));
@@ -25,7 +25,15 @@ export class TimeControls {
     page.onChange(() => this.drawButtons());
   }
 
+  /* At the end of a recorded run, Play starts it from the beginning. */
+  togglePlay() {
+    const { player, recording, isRecording } = this.page;
+    if (isRecording && !player.isPlaying && !player.script && player.time() > recording.last_ms - 1) player.seek(recording.first_ms, { play: true });
+    else player.play(!player.isPlaying);
+  }
+
   step(direction) {
+    if (this.page.player.step(direction)) return;
     const event = this.page.recording.neighbour(this.page.view().t, direction);
     if (event) this.page.player.seek(event.t_ms);
   }

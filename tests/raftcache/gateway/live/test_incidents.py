@@ -2,12 +2,14 @@
 
 import asyncio
 import logging
+import time
 from unittest.mock import Mock
 
 import pytest
 
 from raftcache.alarms import Alarm, over_quota
-from raftcache.gateway.live.incidents import KEPT_MAX, Incidents
+from raftcache.common.formats.incidents import injected_line, present_stamp
+from raftcache.gateway.live.incidents import KEPT_MAX, KEPT_MS, Incidents
 from raftcache.gateway.settings import NodeAddress
 from raftcache.node.monitoring.alarm_log import AlarmLog
 from raftcache.status import Status
@@ -172,3 +174,27 @@ def test_frequent_kills_do_not_displace_a_crash_in_the_same_log(logs):
     write(logs / "supervisord.log", CRASH, *[SPAWN, kill] * KEPT_MAX)
 
     assert listed(logs)[0] == "n1 has crashed (terminated by SIGSEGV)"
+
+
+def test_injected_faults_are_listed_for_an_hour_beside_many_crashes(tmp_path):
+    pause = injected_line("paused", ["n1"], "was paused by a command")
+    old = STAMP + pause[len(STAMP) :]
+    kill = f"{present_stamp()} WARN stopped: n1 (terminated by SIGKILL)\n"
+    (tmp_path / "supervisord.log").write_text(
+        old + pause + kill + f"{STAMP} {CRASH}\n" * KEPT_MAX * 2
+    )
+
+    texts = listed(tmp_path)
+
+    assert set(texts[-2:]) == {"n1 was paused by a command", "n1 was killed by a command"}
+    assert sum("paused" in text for text in texts) == 1
+
+
+def test_the_listed_events_of_the_last_hour_are_kept():
+    incidents = Incidents(Mock())
+    now_ms = time.monotonic() * 1_000
+    recent = {"t_ms": now_ms - KEPT_MS + 60_000, "kind": "election"}
+
+    incidents.keep([{**recent, "t_ms": now_ms - KEPT_MS - 1}, recent, {**recent, "kind": "state"}])
+
+    assert incidents.events() == [recent]

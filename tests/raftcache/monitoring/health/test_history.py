@@ -131,3 +131,18 @@ def test_a_node_runs_again_from_the_start_of_its_process():
         history.add(at_ms, judged(3, n2=state))
 
     assert [(line.t_ms, line.what) for line in history.take(1e9)] == [(1, "down"), (2, "started")]
+
+
+@pytest.mark.parametrize(
+    ("size", "line"),
+    [
+        (3, "healed: n1 <-> n3"),
+        (5, "healed: n1 <-> n3, n1 <-> n4, n1 <-> n5"),
+        (6, "healed: 4 links of n1"),
+    ],
+)
+def test_only_the_links_that_are_healed_are_named(size, line):
+    others = names(size)[2:]
+    both, one = cuts_between([["n1"], ["n2"], others]), cuts_between([["n2"], ["n1", *others]])
+
+    assert texts(judged(size, "n3", both), judged(size, "n3", one)) == [line]
