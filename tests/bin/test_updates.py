@@ -151,7 +151,9 @@ def test_a_renamed_clone_needs_no_index_and_its_scripts_work(machine):
     assert machine.run("up", **OFFLINE)[:2] == (0, "1.0\n")
 
     assert machine.run("up", **OFFLINE) == (0, "1.0\n", "")
-    assert version(machine, "mine") == "1.0"
+    link = machine.project / "link"
+    link.symlink_to(".venv/bin/mine")
+    assert machine.run(command=[link]) == (0, "1.0\n", "")
 
 
 @pytest.mark.parametrize(
