@@ -13,7 +13,7 @@ from tests.support.memory_node import MemoryNode
 from tests.support.waiting import BOUND_S
 
 OF_SESSIONS = {f"POST /api/v1/proof/{name}" for name in ("open", "read", "close")}
-FENCED = sorted(WRITING - OF_SESSIONS)
+FENCED = sorted(WRITING - OF_SESSIONS - {"GET /api/v1/browser/may-write"})
 SET, GET = {"op": "set", "key": "a", "value": "2"}, {"op": "get", "key": "a"}
 PREFIXES = {"folder": "a", "retry-jobs": "queue/mail/", "discard-jobs": "queue/mail/"}
 
