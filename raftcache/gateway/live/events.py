@@ -89,7 +89,7 @@ class _OwnProcess:
         address = settings.redis or settings.http
         return {
             "address": address and f"{scheme}://{address.host}:{address.port}",
-            "start_command": None if settings.is_remote else f"{PROGRAM} start",
+            "start_command": None if settings.is_remote else f"{PROGRAM} up",
             "build": running_build(),
             "uptime_ms": round((now - self._started) * 1_000),
             "memory_bytes": process_state(os.getpid()).memory_bytes,

@@ -11,6 +11,7 @@ from typing import Final
 from raftcache.common.formats.job_keys import DATA, JOBS, job_key, parse_key, parse_state
 from raftcache.common.formats.redis_databases import NOTIFICATION_FLAGS_KEY
 from raftcache.common.process.progress import with_progress
+from raftcache.limits import LOCK_VALUE_BYTES_MAX
 from raftcache.operations import REDIS_PREFIXES
 from raftcache.store.apply.context import REWRITTEN_BYTES_MAX
 from raftcache.store.collections.actions import DELIVERIES
@@ -39,9 +40,6 @@ from raftcache.store.model.commands import (
 
 from .assumptions import transaction_of
 from .rewrites import Rewrites
-
-LOCK_VALUE_BYTES_MAX: Final = 1024
-"""A bound key with a longer value is data, and no lock."""
 
 _DELETING: Final = frozenset({Delete, DeleteRange, DeleteUnbound, Flush})
 _ATOMIC: Final = frozenset({Txn, Group, Copy, *ON_COLLECTIONS})

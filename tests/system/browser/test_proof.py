@@ -73,6 +73,55 @@ def test_no_write_is_lost_in_a_failover_and_the_keys_are_deleted(browser, shell)
         wait_until(lambda: cache.count(PREFIX) == 0, "the keys are deleted")
 
 
+@pytest.mark.parametrize("verb", ["write", "read"])
+def test_writes_go_on_while_a_request_waits_and_are_not_taken_for_lost(browser, small, verb):
+    """Otherwise a leader that is cut off at that moment would get none."""
+    with writing(browser, small) as page:
+        held, overlapping = [], []
+        page.tab.route(
+            f"**/proof/{verb}", lambda route: held.append((route, route.fetch())), times=1
+        )
+        page.tab.on("requestfinished", lambda request: held and overlapping.append(request))
+
+        def has_overlapped():
+            page.text("#proof .note")  # Playwright handles events only during its calls.
+            return any('"overlaps":2' in (request.post_data or "") for request in overlapping)
+
+        wait_until(has_overlapped, "later writes are answered")
+        [(route, response)] = held
+        route.fulfill(response=response)
+        acknowledged(page, 3)
+        stop(page)
+
+        assert counter(page, "lost") == 0
+
+
+def test_full_disks_refuse_the_writes_like_those_of_any_client(browser, shell):
+    with writing(browser, shell) as page:
+        try:
+            assert shell("disk", "all", "--full")[0] == 0
+            page.see("#proof .note", "no_space")
+            page.see("#verdict-word", "Outage")
+        finally:
+            assert shell("heal")[0] == 0
+        acknowledged(page, 3)
+        stop(page)
+
+        assert counter(page, "lost") == 0
+
+
+@pytest.mark.parametrize("command", ["down", "kill gateway"])
+def test_the_advice_of_a_disconnected_page_works(browser, small, command):
+    with LivePage(browser, small.document("up")["page"]) as page:
+        page.allows_failed_requests = True
+        assert small(*command.split())[0] == 0
+
+        advice = page.see("#summary", "If it is down").inner_text().split('"')[1]
+
+        assert small(*advice.split()[1:])[0] == 0
+        page.see("#summary", "leads in term")
+
+
 def test_one_write_is_replayed_in_four_steps(browser, shell):
     with LivePage(browser, shell.document("up")["page"]) as page:
         page.tab.evaluate("""() => {

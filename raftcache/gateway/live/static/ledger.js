@@ -20,6 +20,8 @@ export class Ledger {
   /* Begins with a new session, which was requested at this time. */
   open(session, asked_ms) {
     this.session = session;
+    this.unverified += this.unread;
+    this.unread = 0;
     this.renewed_ms = asked_ms;
     this.lastRevision = 0;
     this.isClosed = false; // by the page itself

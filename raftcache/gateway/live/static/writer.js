@@ -1,4 +1,4 @@
-/* Sends the writes of "Prove the claim" one after the other, and reads them back. */
+/* Sends the writes of "Prove the claim" and reads them back. */
 
 import { Ledger } from "./ledger.js";
 import { ask, Failure, sleep } from "./requests.js";
@@ -6,6 +6,8 @@ import { ask, Failure, sleep } from "./requests.js";
 const GAP_MS = 50;
 const RETRY_MS = 200;
 const READ_MS = 1000; // so a key is read several times before it is written again
+const OVERLAP_MS = 75; // nodes notice a cut link at different times, up to 50 ms apart
+const OVERLAPS = 2; // a browser has only six connections to the gateway
 const UNAVAILABLE = [503, 504];
 const QUIET_MS = 250; // before a single write, so that the nodes have reported all earlier ones
 
@@ -54,13 +56,28 @@ export class Writer {
     const began = performance.now();
     await this.attempt(async () => {
       this.ledger.wait(began);
-      if (this.session && (this.problem || Date.now() - this.ledger.renewed_ms >= READ_MS)) await this.read();
+      if (this.session && (this.problem || Date.now() - this.ledger.renewed_ms >= READ_MS)) await this.writeDuring(this.read());
       if (!this.session) await this.open();
       if (single) await this.keepQuiet();
-      written = await this.write();
+      written = await this.writeDuring(this.account(this.write()));
     });
     single?.(written);
     await sleep(written ? GAP_MS : RETRY_MS);
+  }
+
+  /* Returns the result of a request. While that waits, a few more writes are sent, as other clients would do. So a
+     leader that was just cut off gets some. They are accounted afterwards, because a read need not see them. */
+  async writeDuring(request) {
+    const writes = [];
+    const timer = setInterval(() => {
+      if (this.isOn && writes.length < OVERLAPS) writes.push(this.write(writes.length + 1));
+    }, OVERLAP_MS);
+    try {
+      return await request;
+    } finally {
+      clearInterval(timer);
+      await Promise.allSettled(writes.map((write) => this.account(write)));
+    }
   }
 
   async keepQuiet() {
@@ -100,16 +117,21 @@ export class Writer {
     this.ledger.open(this.session, asked_ms);
   }
 
-  async write() {
+  /* Sends a write, and resolves to its outcome. */
+  write(overlaps = 0) {
     const number = ++this.number;
-    try {
-      const written = await this.send("write", { number });
-      this.ledger.acknowledge(number, written.mod_rev, performance.now());
-      return written;
-    } catch (error) {
+    return this.send("write", { number, overlaps }).then((written) => ({ number, written }), (error) => ({ error }));
+  }
+
+  /* Enters the outcome of a write in the ledger. Returns the answer, or throws the failure. */
+  async account(outcome) {
+    const { number, written, error } = await outcome;
+    if (error) {
       this.ledger[error.isUnknown ? "unknown" : "refused"] += 1;
       throw error;
     }
+    this.ledger.acknowledge(number, written.mod_rev, performance.now());
+    return written;
   }
 
   async read() {

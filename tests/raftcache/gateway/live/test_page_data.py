@@ -277,7 +277,17 @@ def test_a_late_write_does_not_replace_a_later_one(running, cache):
     late = json.dumps({"session": opened["session"], "number": 1}).encode()
 
     assert running.ask("POST", "/api/v1/proof/write", late).status == 504
-    assert cache.get(f"{opened['prefix']}01") == b"%d" % (proof.KEYS + 1)
+    assert cache.get(f"{opened['prefix']}01").rstrip() == b"%d" % (proof.KEYS + 1)
+
+
+@pytest.mark.usefixtures("patient_sessions")
+def test_overlapping_writes_may_arrive_in_any_order(running, cache):
+    session = post(running, "open")["session"]
+
+    for overlaps in (2, 1, 0):
+        post(running, "write", session=session, number=1 + overlaps, overlaps=overlaps)
+
+    assert post(running, "read", session=session)["numbers"][:4] == [0, 1, 2, 3]
 
 
 def test_a_session_has_the_name_of_the_gateway():
