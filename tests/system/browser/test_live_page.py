@@ -181,7 +181,7 @@ def test_the_state_is_unknown_while_the_gateway_is_lost(
     os.kill(pid, number)
     try:
         page.see("#connection", "connection lost")
-        page.see("#summary", "bin/cluster start")
+        page.see("#summary", "bin/cluster up")
         page.verdict("unknown")
         assert page.tab.locator('#ring .node[data-condition="unknown"]').count() == 3
         assert enabled_actions(page) == []
