@@ -234,18 +234,23 @@ class _Reading(SpecReader):
                 self.problem(item.mark, what)
             else:
                 self._append(steps, step, item.mark)
-        # Without a duration, nobody knows yet how often an endless step runs.
-        known = [step for step in steps if not (step.is_endless and "is_open_ended" in self.values)]
-        firings = sum(_firings(step, self.duration_ms) for step in known)
-        if firings > FIRINGS_MAX:
-            worst = max(known, key=lambda step: _firings(step, self.duration_ms))
-            count = _firings(worst, self.duration_ms)
+        counts = self._count_firings(steps)
+        if (firings := sum(counts)) > FIRINGS_MAX:
+            count = max(counts)
+            worst = steps[counts.index(count)]
             self.problem(
                 Mark(worst.line, 1),
                 f"steps: they would run {firings:,} times, this step {count:,} times; "
                 f"at most {FIRINGS_MAX:,} in all",
             )
         return steps
+
+    def _count_firings(self, steps: list[Step]) -> list[int]:
+        """Return how often each step runs; without a duration, how often it runs at least."""
+        end_ms = self.duration_ms
+        if "is_open_ended" in self.values:
+            end_ms = 1 + max((step.first_ms + step.sleep_ms for step in steps), default=0)
+        return [_firings(step, end_ms if step.is_endless else self.duration_ms) for step in steps]
 
     def _append(self, steps: list[Step], step: Step, mark: Mark) -> None:
         """Add a step. One that follows gets its earliest time, and the sequence of the last."""

@@ -217,15 +217,17 @@ class ScheduledStep(msgspec.Struct, frozen=True):
     at_ms: int
     """Counted from the start of the load."""
     step: Step
+    is_optional: bool = False
+    """Whether it repeats an endless step, so that a run that may end early does not wait for it."""
 
 
 def plan(scenario: Scenario, seed: int) -> list[ScheduledStep]:
     """Return all executions in order; the same for the same scenario and seed."""
     rng = random.Random(f"{seed}: times")
     planned = [
-        ScheduledStep(at_ms, step)
+        ScheduledStep(at_ms, step, is_optional=step.is_endless and number > 0)
         for step in scenario.steps
-        for at_ms in _times(step, scenario.duration_ms, rng)
+        for number, at_ms in enumerate(_times(step, scenario.duration_ms, rng))
     ]
     return sorted(planned, key=lambda planned_step: planned_step.at_ms)
 
@@ -234,8 +236,8 @@ def foreseen(scenario: Scenario, planned: list[ScheduledStep]) -> list[Scheduled
     """Return the executions that take place even if only sleeps and ``for`` take time."""
     if not scenario.is_open_ended:
         return planned
-    finite = [due for due in planned if not due.step.is_endless]
-    ends_ms = [due.at_ms + (due.step.for_ms or due.step.sleep_ms) for due in finite]
+    certain = [due for due in planned if not due.is_optional]
+    ends_ms = [due.at_ms + (due.step.for_ms or due.step.sleep_ms) for due in certain]
     last_ms = max(ends_ms, default=0)
     return [due for due in planned if due.at_ms <= last_ms]
 

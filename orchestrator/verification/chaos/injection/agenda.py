@@ -116,7 +116,7 @@ class Agenda:
             for due, fault in zip(self.planned, faults.faults, strict=False)
             if due.step.for_ms and not fault.skipped and fault.undone_ms is None
         ]
-        return all(due.step.is_endless for due in chain(in_force, self.waiting))
+        return all(due.is_optional for due in chain(in_force, self.waiting))
 
     def close(self, faults: FaultInjector, now_ms: float) -> None:
         """Skip the steps that are due. If the duration is over, unfinished sequences fail."""

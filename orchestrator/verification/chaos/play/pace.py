@@ -28,7 +28,8 @@ def stretch(
     def stretched(due: ScheduledStep) -> ScheduledStep:
         for_ms = due.step.for_ms and later(due.at_ms + due.step.for_ms) - later(due.at_ms)
         sleep_ms = later(due.at_ms + due.step.sleep_ms) - later(due.at_ms)
-        return ScheduledStep(later(due.at_ms), replace(due.step, for_ms=for_ms, sleep_ms=sleep_ms))
+        step = replace(due.step, for_ms=for_ms, sleep_ms=sleep_ms)
+        return replace(due, at_ms=later(due.at_ms), step=step)
 
     return list(map(stretched, planned)), later(end_ms)
 

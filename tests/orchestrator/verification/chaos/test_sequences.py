@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from orchestrator import progress
 from orchestrator.admin.faults import FaultList, LinkFault, ProcessFault
 from orchestrator.admin.links import cuts_around
+from orchestrator.errors import BadConfiguration
 from orchestrator.verification.chaos.injection import agenda, schedule
 from orchestrator.verification.chaos.injection.agenda import Agenda, find_unfinished
 from orchestrator.verification.chaos.injection.record import Fault
@@ -127,6 +128,22 @@ def test_every_goes_on_beside_a_sequence_and_only_repeat_prolongs_the_run(world,
     log = world.run("run: 49000 0", f"every: 3s, pause: n2, for: 4s{repeat}")
 
     assert log[1:] == [(2, 3_000 * number) for number in range(1, count + 1)]
+
+
+@pytest.mark.parametrize("timing", ["every: 5s", "at: 5s, every: 2s"])
+def test_a_repeated_step_runs_even_if_the_sequence_ends_before_its_time(world, timing):
+    steps = "say: Look", f"{timing}, pause: n2"
+    scenario = scenario_of(*steps)
+
+    assert world.run(*steps) == [(1, 0), (2, 5_000)]
+    assert [due.at_ms for due in foreseen(scenario, plan(scenario, 1))] == [0, 5_000]
+
+
+def test_the_limit_of_executions_holds_without_a_duration():
+    scenario_of("sleep: 999s", "every: 1s, pause: n2")
+
+    with pytest.raises(BadConfiguration, match="they would run 1,001 times, this step 1,000 times"):
+        scenario_of("sleep: 1000s", "every: 1s, pause: n2")
 
 
 def test_a_stated_duration_is_kept(world):
