@@ -190,6 +190,8 @@ def test_a_stalled_supervisord_is_only_said_not_to_answer(shared, monkeypatch, n
             assert (code, "supervisord runs, but does not answer" in err) == (75, True)
         assert "supervisord runs, but does not answer" in shared("status")[1]
         assert shared("env")[0] == 0
+        steps = shared.document("up", "--dry-run")["steps"]
+        assert [step["action"] for step in steps] == ["reach_supervisor"]
 
 
 def test_a_stalled_cluster_is_not_called_down(shared, monkeypatch):

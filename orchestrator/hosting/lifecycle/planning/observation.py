@@ -26,7 +26,7 @@ from ...guard import require_disposable, require_visible
 from ...membership.plan import next_names
 from ...processes.ports import is_free, is_used_by_others, other_cluster_at, other_runs_at
 from ...processes.process import processes_of_run
-from ...processes.runs import Run, run_in
+from ...processes.runs import Run, program_pids, run_in
 from ...supervision.gateway import check_certificate
 from ...supervision.password import password_warnings, require_password
 from ...supervision.supervisor import Supervisor
@@ -128,6 +128,7 @@ def _observe_existing(paths: Paths, request: Request, run: Run | None) -> Observ
     if run is not None and not answers:
         if not paths.supervisor_socket.exists() and processes_running(run.run_id, "raftcache.node"):
             raise supervisor_unreachable(paths)
+        seen.running = list(program_pids(run))
         seen.repairs.append(Step(Action.REACH_SUPERVISOR, "wait until supervisord answers"))
     seen.repairs += _repairs(paths, seen, run)
     seen.is_recovering = paths.recovery_snapshot.exists()

@@ -90,7 +90,7 @@ def _apply_edits(seen: Observed, state: ClusterState, edits: Edits) -> Iterator[
 
 
 def _update_gateway(seen: Observed, state: ClusterState) -> Iterator[Step]:
-    is_running = seen.is_running and GATEWAY in seen.running
+    is_running = GATEWAY in seen.running
     if state.has_gateway and not is_running:
         yield Step(Action.START_GATEWAY, "start the gateway")
     elif is_running and not state.has_gateway:
