@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 from msgspec.structs import replace
 
+from raftcache.common.text.names import join_names
 from raftcache.common.text.program import PROGRAM
 from raftcache.monitoring.health.links import describe_groups
 from raftcache.protocol.fault_rules import (
@@ -360,8 +361,10 @@ def _report_healed(console: Console, healed: HealResult, why_nothing: str) -> li
     if leader is None:
         console.say(f"  there is no leader yet:  {PROGRAM} wait --for leader")
     elif healed.ready:
+        others = [node.name for node in healed.view.nodes if node.state != "ready"]
+        who = f"all but {join_names(others)}" if others else "all"
         console.say(
-            f"  {leader} leads term {term}, and all have caught up  ({healed.seconds:.1f} s)"
+            f"  {leader} leads term {term}, and {who} have caught up  ({healed.seconds:.1f} s)"
         )
     else:
         console.say(f"  {leader} leads term {term}; not all have caught up:  {PROGRAM} status")

@@ -82,6 +82,14 @@ def test_the_end_of_a_link_fault_waits_only_for_what_can_happen(
         assert (document["ready"], reason in document["warnings"][0]) == (False, True)
 
 
+def test_heal_does_not_say_that_a_paused_node_has_caught_up(running):
+    running.document("pause", "n3")
+
+    out = running("link", "n1", "n2", "--delay", "1ms", "--for", "1ms")[1]
+
+    assert "all but n3 have caught up" in out
+
+
 def test_nodes_are_started_one_by_one(running):
     running.document("kill", "all")
 
