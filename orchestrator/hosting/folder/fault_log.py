@@ -26,8 +26,10 @@ def log_fault(paths: Paths, what: str, names: Iterable[str], text: str) -> None:
 
     On a full disk, the fault is injected without a line.
     """
-    with suppress(OSError), paths.supervisor_log.open("a", encoding="utf-8") as log:
-        log.write(injected_line(what, names, text))
+    with suppress(OSError):
+        paths.logs.mkdir(mode=0o700, exist_ok=True)  # It may have been deleted.
+        with paths.supervisor_log.open("a", encoding="utf-8") as log:
+            log.write(injected_line(what, names, text))
 
 
 def log_changes(paths: Paths, before: FaultList, after: FaultList) -> None:

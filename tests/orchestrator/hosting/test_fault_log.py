@@ -76,3 +76,11 @@ def test_a_log_that_cannot_be_written_prevents_no_fault(paths):
     log_fault(paths, "paused", ["n1"], "was paused by a command")
 
     assert messages(paths) == []
+
+
+def test_the_first_fault_after_the_logs_were_deleted_is_logged(paths):
+    paths.logs.rmdir()
+
+    log_fault(paths, "paused", ["n1"], "was paused by a command")
+
+    assert messages(paths) == ["WARNING n1 was paused by a command"]
