@@ -57,6 +57,9 @@ def test_a_typo_leads_to_its_destructive_command(name):
         assert f"{name}'" in suggestion_for(typo)
 
 
-@pytest.mark.parametrize(("word", "command"), [("leader", "'status'"), ("join", "'add'")])
-def test_a_word_of_other_tools_leads_to_our_command(word, command):
+@pytest.mark.parametrize(
+    ("word", "command"),
+    [("leader", "'status'"), ("join", "'add'"), ("stat", "'status'"), ("flush", "")],
+)
+def test_a_word_of_other_tools_leads_to_our_command_or_to_none(word, command):
     assert suggestion_for(word) == command
