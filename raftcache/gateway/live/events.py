@@ -368,7 +368,7 @@ class _Collector:
             for node in self._nodes
             for process in [self._shown.get(node.id, UNKNOWN)]
         ]
-        wall_ms = round(time.time() * 1_000 - (now_ms - at_ms))
+        wall_ms = round((time.time() - time.monotonic()) * 1_000 + at_ms)
         shown = {"t_ms": at_ms, "kind": "members", "cluster": self._cluster, "nodes": nodes}
         return {
             **shown,

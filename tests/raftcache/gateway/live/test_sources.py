@@ -145,6 +145,17 @@ def test_events_are_collected_exactly_while_somebody_follows_them(monkeypatch):
     asyncio.run(asyncio.wait_for(follow(), BOUND_S))
 
 
+def test_a_slow_frame_does_not_shift_the_time_of_day(monkeypatch):
+    clock = SimpleNamespace(time=lambda: 9_000.0, monotonic=lambda: 50.0, process_time=float)
+    monkeypatch.setattr(events, "time", clock)
+    settings = Settings(format=1, cluster="c", host="", port=0, nodes=[])
+    context = SimpleNamespace(settings=settings, nodes=[])
+
+    members = events._Collector(context, Incidents(context))._members(49_700, 49_700)
+
+    assert members["wall_ms"] == 8_999_700
+
+
 @pytest.mark.parametrize("is_remote", [False, True])
 def test_each_command_takes_its_number_of_nodes(tmp_path, monkeypatch, is_remote):
     commands = []
