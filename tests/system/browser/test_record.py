@@ -49,6 +49,7 @@ def test_what_happened_without_a_page_is_logged_listed_and_saved(browser, tmp_pa
             for line in (*DEMO.values(), f"leads in term {term}", f"leads in term {term - 1}"):
                 page.see("#feed > li", line)
             before = listed(page)
+            assert not page.button("Replay slowly").count(), "their steps were not recorded"
             with page.tab.expect_download() as download:
                 page.button("Save this recording").click()
 

@@ -33,6 +33,7 @@ export class Feed {
     reconcile(this.list, new Map(events.map((event) => [event, event])), (event) => this.item(event), (item, event) => {
       write(item.querySelector("time"), recording.clockWithDate(event.t_ms));
       item.classList.toggle("later", event.t_ms > t);
+      item.querySelector(".replay")?.toggleAttribute("hidden", !stepsOf(event, recording).some(({ kind }) => kind === "role"));
     });
   }
 
@@ -56,11 +57,11 @@ export class Feed {
     const reasons = element("ul", { hidden: "" }, ...election.details.map((line) => element("li", {}, line)));
     const why = element("button", { type: "button", class: "quiet", "aria-expanded": "false" }, "Why?");
     why.addEventListener("click", () => why.setAttribute("aria-expanded", String(!reasons.toggleAttribute("hidden"))));
-    const replay = element("button", { type: "button", class: "quiet" }, "Replay slowly");
+    const replay = element("button", { type: "button", class: "quiet replay" }, "Replay slowly");
     replay.addEventListener("click", () => this.page.replay(scriptOf(election, this.page.recording)));
     item.querySelector("p").append(". ", element("b", {}, describeDuration(election, this.page.recording)));
     if (election.details.length) more.append(why);
-    if (election.began_ms >= this.page.recording.first_ms) more.append(replay);
+    more.append(replay);
     item.append(reasons);
   }
 }
@@ -74,19 +75,23 @@ export function describeDuration(election, recording) {
   return `The ${lost_ms === null ? "election" : "failover"} took ${elapsed(election.t_ms - (lost_ms ?? election.began_ms))}.`;
 }
 
+/* Returns the events during an election. The nodes' own are missing if no page was open, and after ten minutes. */
+function stepsOf(election, { events }) {
+  return events.slice(countUntil(events, election.began_ms - MARGIN_MS), countUntil(events, election.t_ms));
+}
+
 /* Returns the replay of an election. Its captions are the sentences of its events, the first of each sort. */
-function scriptOf(election, { events, messages }) {
+function scriptOf(election, recording) {
   const [from_ms, to_ms] = [election.began_ms - MARGIN_MS, election.t_ms + MARGIN_MS];
-  const span = events.slice(countUntil(events, from_ms), countUntil(events, election.t_ms));
   const first = new Map();
-  for (const event of span) {
+  for (const event of stepsOf(election, recording)) {
     const isOfWinner = (event.candidate ?? event.node) === election.node;
     const sort = `${event.kind} ${event.role} ${event.pre_vote}`;
     if (event.text && event.kind !== "election" && (isOfWinner || event.is_fault) && !first.has(sort)) first.set(sort, event);
   }
   const captions = [...first.values()];
   const seconds = STEP_SECONDS * (captions.length + 1);
-  const ballots = messages.all.filter((sent) => sent.sent_ms > from_ms && sent.received_ms !== null && sent.received_ms < to_ms);
+  const ballots = recording.messages.all.filter((sent) => sent.sent_ms > from_ms && sent.received_ms !== null && sent.received_ms < to_ms);
   const stops = BALLOTS.flatMap(([type, end]) => {
     const message = ballots.find((ballot) => ballot.type === type && ballot[end] === election.node);
     return message ? [message.sent_ms, message.received_ms] : [];
