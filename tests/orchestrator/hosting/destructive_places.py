@@ -103,9 +103,10 @@ PLACES = [
             "orchestrator/hosting/temporary": 6,  # One overwrites earlier copies of the logs.
             "orchestrator/verification/bench/measure": 1,
             "orchestrator/verification/bench/profiling": 2,
+            "orchestrator/verification/chaos/injection/agenda": 1,
             "orchestrator/verification/chaos/injection/file_damage": 2,
             "orchestrator/verification/chaos/injection/process_pool": 5,
-            "orchestrator/verification/chaos/injection/step_commands": 1,
+            "orchestrator/verification/chaos/injection/step_commands": 2,
             "orchestrator/verification/chaos/jobs/gateways": 2,
             "orchestrator/verification/chaos/jobs/job_load": 1,
             "orchestrator/verification/chaos/reporting/results": 1,
