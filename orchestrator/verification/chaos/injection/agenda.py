@@ -150,7 +150,8 @@ class Agenda:
         else:
             running.missing = "its time to pass" if waited_ms < step.sleep_ms else ""
         if running.missing and not has_time:
-            return f"it waited {waited_ms / 1_000:.0f} s for {running.missing}"
+            advice = "; a longer `duration` raises this limit" if running.command else ""
+            return f"it waited {waited_ms / 1_000:.0f} s for {running.missing}{advice}"
         return ""
 
     def _end(self, faults: FaultInjector, running: _Running, failure: str) -> None:

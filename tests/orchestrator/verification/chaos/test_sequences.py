@@ -157,7 +157,7 @@ def test_a_stated_duration_is_kept(world):
     [
         ("run: 1000 3", "", "its exit code was 3", 1_000),
         ("run: 1000 3", "duration: 1h", "its exit code was 3", 1_000),
-        ("run: 60001 0", "", "it waited 60 s for the end of its command", 60_000),
+        ("run: 60001 0", "", "it waited 60 s for the end of its command; a longer `dur", 60_000),
         ("run: 9000 0", "duration: 5s", "`duration` was over while it waited for the end", 5_000),
         ("kill: old-leader", "", "there is none", 0),
     ],
