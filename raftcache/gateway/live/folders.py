@@ -183,12 +183,15 @@ async def _search(
     context: Context, prefix: bytes, after: bytes, search: bytes
 ) -> tuple[list[FolderEntry], bytes]:
     """Return keys, and the last one that was examined if others follow."""
-    parts = _caseless(search).split("*")
+    text, folder = _caseless(search), _caseless(prefix)
+    parts = text.split("*")
+    # The results show whole keys, so a text may begin with the folder, as they do.
+    start = 0 if text.startswith(folder) and text != folder else len(prefix)
     entries: list[FolderEntry] = []
     for _ in range(PAGES):
         page = await read_page(context, prefix, after, PAGE_KEYS)
         for item in page.items:
-            if _contains(_caseless(item.key[len(prefix) :]), parts):
+            if _contains(_caseless(item.key[start:]), parts):
                 if len(entries) == ROWS:
                     return entries, after
                 entries.append(_key_entry(item, None))

@@ -10,8 +10,7 @@ from typing import Final
 
 import msgspec
 
-from raftcache.client import Item
-from raftcache.client.raw import NodeRequest, ask_node
+from raftcache.client import Item, raw
 from raftcache.common.formats.inspect_replies import (
     LOCK_KEY,
     LOCK_KINDS,
@@ -94,16 +93,13 @@ async def locks(context: Context, call: RouteCall) -> LockQueues:
 
 
 async def _holders(context: Context, namespace: bytes) -> dict[int, LockHolder]:
-    """Return the holders by the revisions of their keys; none if no node tells them."""
-    request: NodeRequest = {"topic": "locks", "prefix": namespace}
-    for node in context.nodes:
-        with suppress(RequestError):
-            reply = await ask_node(
-                context.client, node.client, "inspect", request, ANSWER_SECONDS, reconnects=False
-            )
-            if reply["leader"]:  # Otherwise its state may be old.
-                holders = msgspec.convert(reply["items"], list[LockHolder])
-                return {holder.create_rev: holder for holder in holders}
+    """Return the holders by the revisions of their keys; none if the leader does not tell them."""
+    fields: raw.NodeRequest = {"topic": "locks", "prefix": namespace}
+    with suppress(RequestError):
+        reply = await raw.request(context.client, "inspect", fields, raw.Kind.READ, ANSWER_SECONDS)
+        if reply["leader"]:  # Otherwise its state may be old.
+            holders = msgspec.convert(reply["items"], list[LockHolder])
+            return {holder.create_rev: holder for holder in holders}
     return {}
 
 

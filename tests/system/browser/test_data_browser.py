@@ -399,6 +399,18 @@ def test_locks_are_shown_with_their_holders_and_waiters(page, cache):
     page.see("#lock-list .empty", "Nobody holds a lock")
 
 
+def test_a_lock_is_shown_that_was_taken_after_the_search_for_namespaces(page, cache):
+    with cache.namespace("app/").lock("first"):
+        page.open_tab("Locks")
+        page.see("#lock-list tr", "app/first")
+    page.see("#lock-list .empty", "Nobody holds a lock")
+    nothing = {"namespaces": [""], "more": False}
+    page.tab.route("**/browser/namespaces", lambda route: route.fulfill(json=nothing))
+
+    with cache.namespace("app/").lock("brief"):
+        page.see("#lock-list tr", "app/brief")
+
+
 def test_no_lock_is_denied_before_the_search_has_ended(page, cache):
     page.open_tab("Locks")
     page.see("#lock-list .empty", "Nobody holds a lock")

@@ -116,6 +116,20 @@ def test_only_the_viewer_selects_another_queue(page: LivePage, cache: Client) ->
     page.see("#failed-jobs .result", "Retried 2 jobs of other.")
 
 
+def test_the_buttons_wait_for_the_jobs_of_a_selected_queue(page: LivePage, cache: Client) -> None:
+    fail_jobs(cache, "mail", 3)
+    fail_jobs(cache, "other", 2)
+    page.open_tab("Queues")
+    page.see("#failed-jobs .state", "3 jobs in the queue mail")
+
+    with page.holding("browser/failed-jobs?*"):
+        page.button("2 failed in other").click()
+        assert page.button("Retry all").is_disabled(), "it would retry the jobs of mail"
+
+    page.button("Retry all").click()
+    page.see("#failed-jobs .result", "Retried 2 jobs of other.")
+
+
 def test_a_double_click_retries_one_job(page: LivePage, cache: Client) -> None:
     fail_jobs(cache, "mail", 3)
     page.open_tab("Queues")

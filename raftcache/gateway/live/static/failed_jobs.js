@@ -16,7 +16,7 @@ export class FailedJobs {
   constructor(place, page, onChanged) {
     Object.assign(this, { page, onChanged, queues: [], queue: null, starts: [0], next: null, round: 0 });
     this.isBusy = false;
-    this.isOutdated = false; // jobs were changed, and the list does not show that yet
+    this.isOutdated = false; // jobs were changed or others were asked for, and the list does not show that yet
     this.keepsQueue = false;
     this.all = element("div", { class: "buttons", hidden: true },
       this.action("Retry all", "retry"), this.action("Discard all", "discard"));
@@ -56,6 +56,8 @@ export class FailedJobs {
 
   turnTo(starts) {
     this.starts = starts;
+    this.isOutdated = true;
+    this.drawButtons();
     this.load();
   }
 

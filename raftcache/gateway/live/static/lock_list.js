@@ -10,10 +10,12 @@ const QUEUES_SHOWN = 200;
 const WAITERS_SHOWN = 10;
 const SEARCHING = "Searching for locks…";
 const IDLE_SHARE = 4;
+const NAMESPACE_KEPT_MS = 60000;
 
 export class LockList {
   constructor(place, page) {
     this.page = page;
+    this.namespaces = new Map(); // by their readable names
     this.queues = [];
     this.doubt = SEARCHING; // why an empty list does not mean that there are no locks
     const isShown = () => page.tab === "locks" && !page.isRecording;
@@ -39,16 +41,25 @@ export class LockList {
     });
   }
 
+  /* Returns whether some may be missing. A namespace is kept for a while, because brief locks seldom last from
+     this request to the one that lists them. */
+  async findNamespaces() {
+    const { namespaces, more } = await ask(this.page.access, "GET", "browser/namespaces");
+    const now = performance.now();
+    for (const prefix of namespaces.map(fromJson)) this.namespaces.set(escaped(prefix), { prefix, seen_ms: now });
+    for (const [name, { seen_ms }] of this.namespaces) if (now - seen_ms > NAMESPACE_KEPT_MS) this.namespaces.delete(name);
+    return more;
+  }
+
   async refresh(isCurrent) {
     const queues = [];
     let more = false;
     try {
-      const { namespaces, more: hasOthers } = await ask(this.page.access, "GET", "browser/namespaces");
-      more = hasOthers;
-      for (const prefix of namespaces.map(fromJson)) {
+      more = await this.findNamespaces();
+      for (const [namespace, { prefix }] of [...this.namespaces].sort(([a], [b]) => (a < b ? -1 : 1))) {
         const found = await ask(this.page.access, "GET", "browser/locks", { query: { prefix } });
         if (!isCurrent()) return true;
-        for (const queue of found.queues) queues.push(readable(queue, escaped(prefix)));
+        for (const queue of found.queues) queues.push(readable(queue, namespace));
         more ||= found.more;
       }
     } catch (error) {

@@ -122,6 +122,9 @@ def test_a_list_has_all_keys_but_reads_only_some_large_values(running, cache):
         ("2*m", ["u/2/adam"]),
         ("m*2", []),
         ("u", []),
+        ("u/", []),
+        ("U/2/adam", ["u/2/adam"]),
+        ("u/*da", ["u/1/Ada", "u/2/adam"]),
         (".", ["u/3/e.e"]),
         ("*", ["u/1/Ada", "u/2/adam", "u/3/e.e"]),
     ],
@@ -223,6 +226,18 @@ def test_locks_are_listed_with_their_clients_in_order_of_arrival(running, cache)
     assert (queue["kind"], queue["name"], other["name"]) == ("lock", "jobs/50%", "report")
     assert [one["label"] for one in queue["contenders"]] == ["first", "second"]
     assert 0 <= other["held_ms"] == other["asked_ms"]
+
+
+def test_a_list_of_locks_does_not_wait_for_a_silent_node(endpoints, cache):
+    with (
+        FakeNode(lambda *_: None) as silent,
+        Running([silent.endpoint, *endpoints], timeout_ms=20_000) as running,
+        cache.lock("report"),
+    ):
+        [queue] = browse(running, "locks")["queues"]
+
+    assert queue["held_ms"] is not None
+    assert "inspect" not in [request["op"] for request in silent.requests]
 
 
 @pytest.mark.parametrize("count", [SESSION_LOCKS_MAX - 1, SESSION_LOCKS_MAX])
