@@ -19,6 +19,7 @@ OTHER_WRITES = {
     "orchestrator/cli/dispatch.py": (1, "the report of a defect"),
     "orchestrator/cli/snapshot_import.py": (1, "a temporary copy of input"),
     "orchestrator/cli/streams.py": (3, "output to a device, and temporary copies of input"),
+    "orchestrator/hosting/folder/fault_log.py": (1, "log messages"),
     "orchestrator/hosting/folder/paths.py": (1, ".gitignore"),
     "orchestrator/hosting/folder/state.py": (1, "a lock"),
     "orchestrator/hosting/processes/job_marks.py": (1, "the mark of a running process"),

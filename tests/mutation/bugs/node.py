@@ -68,7 +68,11 @@ NODE_BUGS = (
     bug(
         "calls an unknown outcome a refusal",
         "an answer that says `no` means that it never happens",
-        Edit("raftcache.node.messages.replies:ReplySender.give_up", "UNKNOWN", '"no"'),
+        Edit(
+            "raftcache.node.messages.replies:ReplySender.give_up",
+            'self.refuse(pending, "timeout", message, applied=UNKNOWN)',
+            'self.refuse(pending, "timeout", message, applied="no")',
+        ),
     ),
     bug(
         "proposes again what a lost leadership left",

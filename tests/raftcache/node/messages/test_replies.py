@@ -8,7 +8,7 @@ from tests.support.simulated_nodes import elected, isolate
 @pytest.mark.parametrize(
     ("op", "fields", "advice"),
     [
-        ("set", {"key": "a", "value": "1"}, "read to find out"),
+        ("set", {"key": "a", "value": "1"}, "read before you write again"),
         ("session_open", {"ttl_ms": 10_000}, "try again"),
     ],
 )
