@@ -28,7 +28,26 @@ INTERVAL_MS: Final = 1_000
 QUIET_MS: Final = 2_000
 """The log does not mention shorter outages, such as that of a restart."""
 
+_LISTENING, _CONNECTING = "127.0.0.1", "127.0.0.2"
+
 _log = logging.getLogger("raftcache.node")
+
+
+def source_for(host: str) -> str | None:
+    """Return the address from which to connect to a peer on this host; None: any address.
+
+    The kernel chooses the local port. If it chose the port of a peer that is down, at the peer's
+    address, the socket would connect to itself, and the peer could not start.
+    """
+    if host != _LISTENING:
+        return None
+    with socket.socket() as probe:
+        try:
+            probe.bind((_CONNECTING, 0))
+        except OSError as error:
+            if error.errno != errno.EADDRINUSE:  # that only means that no port is free right now
+                return None  # on macOS the loopback interface has only one address
+    return _CONNECTING
 
 
 class LinkProbe:
@@ -90,6 +109,8 @@ class LinkProbe:
         host, port = split_address(address)
         self._socket = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         self._socket.setblocking(False)
+        if source := source_for(host):
+            self._socket.bind((source, 0))
         with suppress(BlockingIOError):
             self._socket.connect((host, port))
 

@@ -10,6 +10,7 @@ import zmq
 from raftcache.common.system.tcp_state import round_trip_ms
 from raftcache.transport import link_probe, peer_connection
 from raftcache.transport.link_probe import INTERVAL_MS, QUIET_MS, LinkProbe
+from tests.support.skips import needs_linux
 from tests.support.waiting import wait_until
 
 from .peers import PEER, Clock, endpoint_of, is_reached, listening
@@ -64,6 +65,17 @@ def test_the_limits_follow_the_round_trip(listener, monkeypatch, before, round_t
     probe_once(probe, address_of(listener), 0)
 
     assert (probe.scale, left) == (after, [])
+
+
+@needs_linux
+def test_a_probe_cannot_take_the_port_of_a_peer_on_this_host(listener):
+    probe = LinkProbe("")
+    probe.is_wanted = True
+
+    probe.on_tick(0, address_of(listener), is_connected=False)
+
+    with closing(probe), listener.accept()[0] as connection:
+        assert connection.getpeername()[0] != listener.getsockname()[0]
 
 
 def test_the_kernel_measures_the_round_trip_to_a_paused_process(listener):
