@@ -32,7 +32,8 @@ def test_the_same_work_has_the_same_count_and_timers_count_when_the_clock_advanc
     for role in ("leader", "followers"):
         stopped, busy, light = (costs[f"set{n}", role] for n in ("", " every 2 ms", " every 20 ms"))
         assert stopped.bytecodes < busy.bytecodes < light.bytecodes
-        assert stopped.iterations < busy.iterations < light.iterations
+        # The 10 ms of five busy calls may lie between two timers.
+        assert stopped.iterations <= busy.iterations < light.iterations
 
 
 def test_a_ratio_needs_a_count_of_both_versions():

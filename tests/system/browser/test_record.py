@@ -16,14 +16,14 @@ from .recordings import names_of, write_recording
 pytestmark = pytest.mark.processes
 
 DEMO = {
+    "stop n3": "n3 was stopped by a command",
+    "start": "n3 was started again",
     "isolate n1": "n1 is cut off from n2 and n3",
     "heal": "all links are healed",
     "pause n2": "n2 was paused by a command",
     "resume": "n2 was resumed by a command",
     "disk n3 --full": "n3 has a disk fault: full",
     "heal n3": "n3 has a healthy disk again",
-    "stop n3": "n3 was stopped by a command",
-    "start": "n3 was started again",
     "kill leader": "was killed by a command",
 }
 """Commands, and the line of each."""
@@ -40,13 +40,13 @@ def open_file(page: LivePage, path: Path) -> None:
 
 def test_what_happened_without_a_page_is_logged_listed_and_saved(browser, tmp_path):
     with cluster_in(tmp_path, YAML) as shell:
-        for command in DEMO:
-            shell.document(*command.split())
+        *_, failover = [shell.document(*command.split()) for command in DEMO]
         logs = shell("logs", "-n", "1000")[1]
         assert [line for line in DEMO.values() if line not in logs] == []
-        term = shell.document("transfer")["term"]
+        # After a split vote, a term between these two has no leader.
+        terms = failover["term"], shell.document("transfer")["term"]
         with LivePage(browser, shell.document("up")["page"]) as page:
-            for line in (*DEMO.values(), f"leads in term {term}", f"leads in term {term - 1}"):
+            for line in (*DEMO.values(), *(f"leads in term {term}," for term in terms)):
                 page.see("#feed > li", line)
             before = listed(page)
             assert not page.button("Replay slowly").count(), "their steps were not recorded"
