@@ -5,12 +5,14 @@ an order-preserving 8-byte encoding of the score, followed by the member. That e
 for -0 and 0. The value in the score tree is therefore ``-`` for a score of -0, and otherwise empty.
 """
 
+from operator import itemgetter
 from struct import Struct as Packer
+from struct import unpack
 from typing import Final
 
+from raftcache.common.process.progress import with_progress
+
 _DOUBLE: Final = Packer(">d")
-_SIGN: Final = 1 << 63
-_ALL_BITS: Final = (1 << 64) - 1
 _SCORE_BYTES: Final = 8
 _NEGATIVE_ZERO: Final = _DOUBLE.pack(-0.0)
 _INVERTED: Final = bytes(byte ^ 0xFF for byte in range(256))
@@ -43,14 +45,25 @@ def element_by_score(member: bytes, value: bytes) -> tuple[bytes, bytes]:
     return _prefix_of(value) + member, b"-" if value == _NEGATIVE_ZERO else b""
 
 
-def member_in(key: bytes) -> bytes:
-    """Return the member from a key of the score tree."""
-    return key[_SCORE_BYTES:]
+member_in: Final = itemgetter(slice(_SCORE_BYTES, None))
+"""Returns the member from a key of the score tree."""
+
+
+def scores_in(keys: list[bytes], values: list[bytes]) -> list[float]:
+    """Return the scores from keys and values of the score tree.
+
+    All prefixes are decoded at once in both ways, and the sign bit of each selects the right one.
+    """
+    prefixes = b"".join([key[:_SCORE_BYTES] for key in with_progress(keys)])
+    negated = unpack(f">{len(keys)}d", prefixes)
+    inverted = unpack(f">{len(keys)}d", prefixes.translate(_INVERTED))
+    decoded = zip(with_progress(values), prefixes[::_SCORE_BYTES], negated, inverted, strict=True)
+    return [
+        -0.0 if value else -high if first_byte & 0x80 else low
+        for value, first_byte, high, low in decoded
+    ]
 
 
 def score_in(key: bytes, value: bytes) -> float:
     """Return the score from a key and value of the score tree."""
-    if value:
-        return -0.0
-    bits = int.from_bytes(key[:_SCORE_BYTES])
-    return unpack_score((bits ^ _SIGN if bits & _SIGN else bits ^ _ALL_BITS).to_bytes(_SCORE_BYTES))
+    return scores_in([key], [value])[0]
