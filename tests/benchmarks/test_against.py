@@ -59,6 +59,17 @@ def test_scripts_and_pipelines_are_compared_with_a_commit_and_with_incr():
     assert list(map(len, ratios)) == [2] * 3 + [1] * 7
 
 
+@pytest.mark.timeout(400)
+def test_calls_in_bulk_are_compared_with_a_commit():
+    require_program("redis-benchmark")
+    options = ["--scale", "0.01", "--seconds", "0.01", "--rounds", "1"]
+
+    rows = run_benchmark("bulk", "HEAD", *options).stdout.splitlines()[1:]
+
+    assert len(rows) == 21
+    assert all(re.search(r"\d\.\d+ \[", row) for row in rows)
+
+
 def test_commands_on_collections_are_compared_with_those_on_strings():
     require_program("redis-benchmark")
     options = ["--seconds", "0.01", "--rounds", "1", "--elements", "200"]
