@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -44,6 +45,20 @@ class Node(StoredKeys):
 
 def importer_of(stack, node, rows=ROWS):
     return Importer(client_of(stack, nodes_of(stack, node)), lambda: rows, ProgressNotes())
+
+
+@pytest.mark.parametrize("repeats", [0, 2])
+def test_the_check_reads_the_input_again_only_if_a_key_is_repeated(stack, repeats):
+    read = Mock(return_value=ROWS[:1] * repeats + ROWS)
+    importer = Importer(client_of(stack, nodes_of(stack, Node())), read, ProgressNotes())
+    plain = importer_of(stack, Node())
+
+    importer.check()
+    plain.check()
+
+    assert (read.call_count == 1) == (repeats == 0)
+    assert (importer.total, importer.memory) == (len(ROWS), plain.memory)
+    assert importer.repeats == ({b"k1": repeats} if repeats else {})
 
 
 @pytest.mark.parametrize(
