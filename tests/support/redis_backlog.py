@@ -28,6 +28,17 @@ def count_running(cluster):
     return sum(bool(each.running) for each in list(server_of(cluster)._connections))
 
 
+def queue_writes(cluster, database, writes):
+    """Send each write on its own connection. The first is in flight, and the others are queued."""
+    cluster.delay(mentions(writes[0][0]))
+    wires = [cluster.connect(database) for _ in writes]
+    for count, (wire, (key, value)) in enumerate(zip(wires, writes, strict=True), 1):
+        wire.send(command("SET", key, value))
+        wait_until(lambda count=count: count_running(cluster) == count, "the write is queued")
+        cluster.settle()
+    return wires
+
+
 def fill_backlog(cluster, monkeypatch, turn_bytes=SMALL_INPUT_BYTES):
     """Delay large writes of the key ``page`` until no turns are left; return their connections."""
     monkeypatch.setattr(input_turns, "BACKLOG_BYTES_MAX", BACKLOG_COMMANDS_MIN * 1_000)

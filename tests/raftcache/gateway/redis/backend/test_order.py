@@ -5,17 +5,17 @@ from socket import SHUT_WR
 
 import pytest
 
-from raftcache.gateway.redis.backend import batches
+from raftcache.gateway.redis.backend import batches, command_queue
 from raftcache.gateway.redis.connections import connection
 from raftcache.gateway.redis.limits import SMALL_INPUT_BYTES
 from tests.support.lua import needs_lua
-from tests.support.redis_backlog import LARGE, count_running
+from tests.support.redis_backlog import LARGE, count_running, queue_writes
 from tests.support.redis_cluster import JOBS, OK, is_write, mentions, names_in, read, run, send
 from tests.support.redis_gateway import command
 from tests.support.waiting import wait_until
 
 FAILURES = (b"-UNAVAILABLE", b"-UNCERTAIN")
-PAGE = bytes(200_000)
+PAGE = bytes(command_queue.BYTES_MAX // 2 + 1)
 """Two of them do not fit into one batch."""
 REMOVALS = [
     pytest.param("DEL k", id="small write"),
@@ -33,17 +33,6 @@ REMOVALS = [
         marks=needs_lua,
     ),
 ]
-
-
-def queue_writes(cluster, database, writes):
-    """Send each write on its own connection. The first is in flight, and the others are queued."""
-    cluster.delay(mentions(writes[0][0]))
-    wires = [cluster.connect(database) for _ in writes]
-    for count, (wire, (key, value)) in enumerate(zip(wires, writes, strict=True), 1):
-        wire.send(command("SET", key, value))
-        wait_until(lambda count=count: count_running(cluster) == count, "the write is queued")
-        cluster.settle()
-    return wires
 
 
 @pytest.mark.parametrize("database", [0, JOBS])
