@@ -142,6 +142,17 @@ class Reader:
             return await self._ask(action, last=True)
         return self._collected.result
 
+    async def read_page(self, action: Action) -> Result:
+        """Like :meth:`read`, but end a slice after its first chunk, which is limited in bytes.
+
+        If the result has ``more``, its last member has no value: it is the first that was left out.
+        """
+        result = await self._ask(action, last=True)
+        if isinstance(action, Slice) and result["more"]:
+            following = replace(action, offset=len(result["members"]), limit=1, values=False)
+            result["members"] += (await self._ask(following, last=True))["members"]
+        return result
+
     async def _slice(self, action: Slice | Find) -> None:
         while True:
             result = await self._ask(action, last=True)
@@ -243,8 +254,9 @@ async def result_of(
     used_bytes: int,
     context: CommandContext,
     soft_limit: int | None = None,
+    read: Callable[[Reader, Action], Awaitable[Result]] = Reader.read,
 ) -> Result:
-    """Execute a read in chunks. The caller must be within :meth:`Backend.large_read`."""
+    """Execute a read in chunks. Except for one page, this needs :meth:`Backend.large_read`."""
     if operation["op"] == "group":  # Its condition keeps the result small.
         return (await backend.execute([operation], context))[0]
     room_bytes = None if soft_limit is None else soft_limit - used_bytes
@@ -254,7 +266,7 @@ async def result_of(
         with contextlib.suppress(Compacted):
             request = partial(backend.request, context=context)
             reader = Reader(request, operation, used_bytes, backend.value_bytes, room_bytes)
-            return await reader.read(operation["action"])
+            return await read(reader, operation["action"])
     raise unavailable(
         f"the leader has changed {ATTEMPTS} times during the command, and nothing was"
         " read: try again later"
@@ -272,6 +284,14 @@ async def run(
             results.append(await result_of(backend, read, used_bytes, context, soft_limit))
             used_bytes += elements_bytes(results[-1])
         return plan.answer(results)
+
+
+async def scan_page(backend: Backend, plan: Plan, context: CommandContext) -> Reply:
+    """Execute the plan of ``HSCAN``, ``SSCAN`` or ``ZSCAN``. Large elements shorten the page."""
+    if len(plan.operations) > 1:  # It asks for only a few elements.
+        return await at_once_if_possible(backend, plan, context)
+    page = await result_of(backend, plan.operations[0], 0, context, read=Reader.read_page)
+    return plan.answer([page])
 
 
 async def at_once_if_possible(

@@ -21,6 +21,8 @@ from raftcache.gateway.redis.chunking import (
     key_reads,
     key_writes,
 )
+from raftcache.gateway.redis.commands import listing
+from raftcache.gateway.redis.commands.collections import scans
 from raftcache.gateway.redis.commands.command import Execution
 from raftcache.gateway.redis.commands.effects import SMALL_OPERATIONS
 from raftcache.gateway.redis.commands.error_replies import reply_of
@@ -100,8 +102,13 @@ async def _run(
         case Execution.KEY_LISTING:
             pattern = Pattern(arguments[1])
             return await key_listing.run(backend, plan, client.session.database, pattern, context)
+        case Execution.KEY_SCAN:
+            plan = listing.scan(client.session.database, arguments, listing.SCAN_PAGE)
+            reply = plan.answer(await backend.execute(plan.operations, context))
         case Execution.ELEMENT_SCAN:
-            reply = await element_reads.at_once_if_possible(backend, plan, context)
+            kind = plan.operations[0]["type"]
+            plan = scans.scan(kind, client.session.database, arguments, listing.SCAN_PAGE)
+            reply = await element_reads.scan_page(backend, plan, context)
         case _:
             reply = plan.answer(await backend.execute_large(plan.operations, context))
     if execution in (Execution.KEY_SCAN, Execution.ELEMENT_SCAN):

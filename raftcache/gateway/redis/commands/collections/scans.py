@@ -28,13 +28,15 @@ WHOLE_BYTES: Final = 32 * 1024
 """An upper bound for the memory of a collection within these two limits."""
 
 
-def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan:
+def scan(
+    kind: CollectionType, database: Database, arguments: Arguments, count_min: int = 0
+) -> Plan:
     """``HSCAN key cursor [MATCH pattern] [COUNT count]``, and the same for other types."""
     key = database.lookup(arguments[1])
     cursor = cursor_in(arguments[2])
     cursors = database.context.cursors
     try:
-        pattern, count, _ = scan_options(arguments[3:], (b"MATCH", b"COUNT"))
+        pattern, count, _ = scan_options(arguments[3:], (b"MATCH", b"COUNT"), count_min)
         start = max(pattern.prefix, cursors.use(cursor) if cursor else b"")
     except LimitError:
         raise
@@ -46,9 +48,9 @@ def scan(kind: CollectionType, database: Database, arguments: Arguments) -> Plan
         is_whole = len(results) > 1 and _is_whole(results[1])
         page = results[1]["results"] if is_whole else results
         names = members(page)
-        end = len(names) if is_whole else count
+        end = len(names) if is_whole else len(names) - 1 if page[0].get("more") else count
         following = cursors.add(_between(*names[end - 1 : end + 1]), cursor) if names[end:] else 0
-        found = compress(_elements(page), map(pattern.matches, names[:end]))
+        found = compress(_elements(page, end), map(pattern.matches, names[:end]))
         return [b"%d" % following, list(chain.from_iterable(found))]
 
     selection = Members(start, prefix_end(pattern.prefix), high_open=True)
@@ -74,13 +76,13 @@ def _between(last: bytes, following: bytes) -> bytes:
     return following[: len(common_prefix([last, following])) + 1]
 
 
-def _elements(results: Results) -> list[tuple[bytes, ...]]:
+def _elements(results: Results, count: int) -> list[tuple[bytes, ...]]:
     columns = [members(results)]
     if values := results[0].get("values"):
         columns.append(values)
     if scores := results[0].get("scores"):
         columns.append([b"%.17g" % score for score in scores])
-    return list(zip(*columns, strict=True))
+    return list(zip(*(column[:count] for column in columns), strict=True))
 
 
 def scan_row(name: str, kind: CollectionType) -> Command:

@@ -115,10 +115,11 @@ def test_large_elements_work_beyond_the_size_of_a_request_and_a_reply(r):
 
     with r.pipeline(transaction=False) as pipeline:
         pipeline.hgetall("hash").llen("list").lrange("list", 1, -1).rpush("list", "last")
-        replies = pipeline.hmget("hash", list(LARGE)).hscan("hash", count=len(LARGE)).execute()
+        replies = pipeline.hmget("hash", list(LARGE)).execute()
 
     values = list(LARGE.values())
-    assert replies == [LARGE, len(LARGE), values[1:], len(LARGE) + 1, values, (0, LARGE)]
+    assert replies == [LARGE, len(LARGE), values[1:], len(LARGE) + 1, values]
+    assert dict(r.hscan_iter("hash")) == LARGE
     assert r.lpop("list", len(LARGE)) == values
 
 

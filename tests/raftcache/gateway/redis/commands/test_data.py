@@ -301,9 +301,9 @@ def test_a_scan_returns_each_key_once_while_others_are_deleted(r, match):
 
 def test_a_cursor_can_be_used_again(r):
     r.mset(numbered(30))
-    cursor, _ = r.scan(0)
+    cursor, _ = r.scan(0, count=5)
 
-    assert r.scan(cursor)[1] == r.scan(cursor)[1] == list(numbered(20))[10:]
+    assert r.scan(cursor)[1] == r.scan(cursor)[1] == list(numbered(30))[5:]
 
 
 def test_randomkey_reaches_all_parts_of_a_database(r):
