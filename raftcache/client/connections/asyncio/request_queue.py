@@ -55,6 +55,8 @@ class QueueLimits(NamedTuple):
     """When this many operations are queued, they are sent without waiting for earlier batches."""
     deadlines_ms: float = math.inf
     """How much later an entry's deadline may be than the deadline of the batch's first entry."""
+    further_bytes: float = math.inf
+    """The maximum size of a batch that is sent while others are in flight."""
 
 
 _Entry = TypeVar("_Entry", bound=QueueEntry)
@@ -188,7 +190,7 @@ class RequestQueue(Generic[_Entry]):
         most = min(limits.operations, limits.operations_in_flight - sent)
         latest_ms = waiting[0].deadline_ms + limits.deadlines_ms if waiting else 0
         room = most
-        room_bytes = limits.size_bytes
+        room_bytes = min(limits.size_bytes, limits.further_bytes if sent else math.inf)
         while waiting and room > 0:
             entry = waiting[0]
             if self._drops(entry):

@@ -56,3 +56,25 @@ def test_a_cancelled_call_is_not_sent_again_when_its_batch_is_split():
     asyncio.run(main())
 
     assert requests == ["batch", b"b"]
+
+
+def test_batches_are_smaller_while_another_is_in_flight():
+    counts = []
+
+    async def main():
+        all_sent = asyncio.Event()
+
+        async def send(spec, _deadline_ms):
+            counts.append(len(spec.fields["ops"]))
+            if sum(counts) == 14:
+                all_sent.set()
+            await all_sent.wait()
+            return {"results": [{"ok": True}] * len(spec.fields["ops"])}
+
+        queue = BatchQueue(asyncio.get_running_loop(), Kind.MUTATION, send)
+        spec = RequestSpec("set", {"key": b"k", "value": bytes(100_000)}, Kind.MUTATION, dict)
+        await asyncio.gather(*(queue.submit(spec, clock.now_ms() + 600_000) for _ in range(14)))
+
+    asyncio.run(main())
+
+    assert counts == [10, 2, 2]

@@ -92,15 +92,15 @@ def test_failed_operation_does_not_fail_the_rest_of_its_batch(store):
 def test_batch_is_limited_in_operations_and_bytes(store):
     async def main(client: AsyncClient) -> None:
         await asyncio.gather(*(client.set(f"k{n}", "v") for n in range(2_500)))
-        await asyncio.gather(*(client.set(f"k{n}", b"v" * 100_000) for n in range(6)))
+        await asyncio.gather(*(client.set(f"k{n}", b"v" * 100_000) for n in range(16)))
 
     together(store, main)
 
     counts = sizes(store)
-    assert sum(counts) == 2_506
+    assert sum(counts) == 2_516
     assert max(counts) <= OPERATIONS_MAX
     large = [r for r in store.requests if sum(len(op["value"]) for op in _ops(r)) > 200_000]
-    assert all(len(_ops(request)) <= 2 for request in large)
+    assert max(len(_ops(request)) for request in large) == 10
 
 
 def _ops(request: Request) -> list[Request]:
