@@ -28,6 +28,7 @@ REPLACEMENTS = [
     (scratch, "merged", unchanged),
     (scratch, "as_removal_by_rank", unchanged),
     (combined, "_are_alike", lambda *_: False),
+    (combined, "_is_plain_expiry", lambda _: False),
 ]
 
 

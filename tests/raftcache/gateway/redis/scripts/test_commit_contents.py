@@ -91,6 +91,13 @@ def test_the_writes_of_a_short_string_are_committed_as_one(cluster, commands, va
     assert [len(operations_in(request)) for request in cluster.writes] == [write_count]
 
 
+def test_a_repeated_expiry_does_not_separate_the_writes_of_a_collection(cluster):
+    cluster.wire.ask(*script("HSET a f 1", "EXPIRE a 50", "HSET a g 2", "EXPIRE a 999"))
+
+    [[put, expiry]] = map(operations_in, cluster.writes)
+    assert (put["op"], expiry) == ("collection", EXPIRE_A)
+
+
 def test_a_script_counts_the_keys_that_it_has_overwritten_once(cluster):
     cluster.wire.ask("MSET", "a", 1, "b", 1)
 

@@ -62,6 +62,14 @@ WORKLOADS = {
         script("HSET h a 1", "HSET h a 2 b 3 c 4", "HSETNX h a 5", "HDEL h b", "HDEL h c"),
         script("ZADD z 1 a", "ZADD z 2 a 3 b", "COPY z y", "ZADD z 4 c", "ZINCRBY z 1 a"),
     ],
+    "expiries between writes": [
+        script("HSET a f 1", "EXPIRE a 900", "HSET a f 2", "EXPIRE a 800", "HSET a g 3"),
+        script("HSET b x 1 y 2", "HDEL b x", "EXPIRE b 900", "HDEL b y", "HSET b z 3"),
+        script("RPUSH c x", "EXPIRE c 900", "COPY c d", "EXPIRE c 800", "PERSIST c"),
+        script("RPUSH e x", "EXPIRE e 900", "RENAME e f", "RPUSH e y", "EXPIRE e 800"),
+        script("RPUSH g x", "EXPIRE g 900", "EXPIRE g 800 XX", "EXPIRE g 700", "RPUSH g y"),
+        script("RPUSH h x", "EXPIRE h 900", "EXPIRE h 0", "RPUSH h y"),
+    ],
     "writes of strings": [
         script("SET a 1 EX 900", "INCR a", "APPEND a 0", "INCR b", "COPY b c", "INCR b"),
         script("INCR a", "INCR a", "EXPIRE b 900", "SET b 1", "DEL c", "INCR c"),
@@ -76,14 +84,14 @@ WORKLOADS = {
 
 class Outcome(NamedTuple):
     replies: list[bytes]
-    data: dict[str, tuple[bytes, bool]]
+    data: dict[str, tuple[bytes, int]]
     requests: int
     writes: int
 
 
-def value_and_persistence(wire, key):
+def value_and_rough_ttl(wire, key):
     read = READS[wire.ask("TYPE", key)].format(key)
-    return wire.ask(*read.split()), wire.ask("TTL", key) == b":-1\r\n"
+    return wire.ask(*read.split()), round(int(wire.ask("TTL", key)[1:]), -2)
 
 
 def outcome_of(cluster, commands):
@@ -91,7 +99,7 @@ def outcome_of(cluster, commands):
     replies = [cluster.wire.ask(*command) for command in commands]
     requests = len(cluster.node.requests)
     writes = sum(len(operations_in(request)) for request in cluster.writes)
-    data = {key: value_and_persistence(cluster.wire, key) for key in cluster.names}
+    data = {key: value_and_rough_ttl(cluster.wire, key) for key in cluster.names}
     return Outcome(replies, data, requests, writes)
 
 

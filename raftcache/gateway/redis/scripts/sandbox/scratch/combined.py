@@ -1,6 +1,7 @@
 """Combines successive writes to a collection, such as a thousand ``RPUSH``, into one operation.
 
-A commit is atomic, so a write may move ahead of writes to other keys.
+A commit is atomic, so a write may move ahead of writes to other keys. It may also move ahead of an
+``EXPIRE`` of its own key, which a rate limiter repeats after each write. Only the last one counts.
 """
 
 from collections.abc import Callable, Iterator
@@ -31,6 +32,7 @@ _OPTIONS: Final[dict[type, Callable[[Any], object]]] = {
 }
 """Each returns the other fields of an action, which must be equal."""
 _PLAIN_FIELDS: Final = frozenset({"op", "key", "type", "action", "quiet"})
+_EXPIRY_FIELDS: Final = frozenset({"op", "key", "ttl_ms"})
 
 
 class _Series:
@@ -75,9 +77,11 @@ class CombinedWrites:
     """Collects writes, and merges them into fewer operations with the same effect."""
 
     def __init__(self) -> None:
-        self._series: list[_Series] = []
+        self._series: dict[_Series, None] = {}
         self._last: dict[bytes, _Series] = {}
-        """The last series that names each key."""
+        """The last series that names each key, apart from plain expiries."""
+        self._expiries: dict[bytes, _Series] = {}
+        """The last plain expiry of each key, while only the key's elements have changed since."""
 
     def __len__(self) -> int:
         """Return the number of operations."""
@@ -89,12 +93,29 @@ class CombinedWrites:
 
     def add(self, write: Operation) -> None:
         """Append a write."""
-        last = self._last.get(write["key"])
-        if last is None or "action" not in write or not last.extend(write):
-            self._series.append(series := _Series(write))
-            self._last[write["key"]] = series
-            if "target" in write or "others" in write:
-                self._last |= dict.fromkeys(keys_of([write]), series)
+        key = write["key"]
+        last = self._last.get(key)
+        if last is not None and "action" in write and last.extend(write):
+            return
+        self._series[series := _Series(write)] = None
+        if "target" in write or "others" in write:
+            for named in keys_of([write]):
+                self._last[named] = series
+                self._expiries.pop(named, None)
+        elif _is_plain_expiry(write):
+            if key in self._expiries:
+                del self._series[self._expiries[key]]
+            self._expiries[key] = series
+        else:
+            self._last[key] = series
+            if "action" not in write:
+                self._expiries.pop(key, None)
+
+
+def _is_plain_expiry(write: Operation) -> bool:
+    """Return whether a write gives its key a time to live, whichever the key had before."""
+    is_expiry = write["op"] == "set_deadline" and write.keys() == _EXPIRY_FIELDS
+    return is_expiry and (write["ttl_ms"] or 0) > 0
 
 
 def _are_alike(first: Operation, second: Operation) -> bool:
