@@ -177,6 +177,7 @@ class SharedRefresh:
     def __init__(self, refresh: Callable[[], Awaitable[object]]) -> None:
         self._refresh = refresh
         self._turn = asyncio.Lock()
+        self._callers = 0
         self._started = -math.inf
 
     async def wait(self, age_seconds: float = 0) -> None:
@@ -185,8 +186,14 @@ class SharedRefresh:
         Concurrent callers return in the order in which they called.
         """
         oldest = time.monotonic() - age_seconds
-        async with self._turn:
-            if self._started <= oldest:
-                started = time.monotonic()
-                await self._refresh()
-                self._started = started
+        if self._started > oldest and not self._callers:
+            return
+        self._callers += 1
+        try:
+            async with self._turn:
+                if self._started <= oldest:
+                    started = time.monotonic()
+                    await self._refresh()
+                    self._started = started
+        finally:
+            self._callers -= 1

@@ -6,7 +6,6 @@ scheduler, so that they delay no other script and have no timeout.
 """
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from functools import partial
 from itertools import takewhile
@@ -60,7 +59,7 @@ class Attempts:
         After an outage, ``make`` builds the transactions again, if the wait policy allows a retry.
         """
         quorum = self._backend.quorum
-        outcomes: list[ScriptOutcome] = [unavailable(TOO_LATE)]
+        outcomes: list[ScriptOutcome] = []
         transactions: list[ScriptTransaction] = []
 
         async def attempt() -> None:
@@ -79,8 +78,10 @@ class Attempts:
             if all(map(_is_unavailable, outcomes)) and not was_slow:
                 raise unavailable(TOO_LATE)
 
-        with contextlib.suppress(ReplyError):  # The outcomes of the last attempt are more precise.
+        try:
             await quorum.retry(attempt, context, writes=True)
+        except ReplyError:  # The outcomes of the last attempt are more precise.
+            outcomes = outcomes or [unavailable(TOO_LATE)]
         await pipelined_locks.repeat_expired(self._backend, transactions, outcomes, context)
         return outcomes
 

@@ -12,8 +12,8 @@ local collectgarbage, exit, unpack, xpcall = collectgarbage, os.exit, unpack, xp
 local format, modf, sethook, tonumber = string.format, math.modf, debug.sethook, tonumber
 
 local SOURCE = "@user_script"
-local environment, contents, tuning, protocol, last_line -- The state of the current script.
-local runs = 0 -- The number of finished runs.
+local environment, names, contents, tuning, protocol, last_line -- The state of the current script.
+local proxies = {} -- The metatable of each library's read-only table. No script can reach it.
 
 -- After a tail call such as `return redis.call(...)`, the stack no longer has the line of the
 -- script. In that case, return the line at which the script last looked up a library function.
@@ -57,6 +57,9 @@ local function readable(name, value)
   if type(value) ~= "table" then bad_argument(name, 1, "table", value) end
   if not contents[value] then return value end
   local copy = {}
+  if value == environment then
+    for library in pairs(proxies) do copy[library] = value[library] end
+  end
   for _, source in pairs(contents[value]) do
     for key, item in pairs(source) do copy[key] = item end
   end
@@ -261,17 +264,27 @@ for name in ([[_VERSION assert error gcinfo getmetatable ipairs rawequal
   select setmetatable tonumber tostring type unpack xpcall]]):gmatch("%S+") do
   globals[name] = _G[name]
 end
-setmetatable(globals, {__index = function(_, name)
-  error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
-end})
 
 local function refuse_change() error("Attempt to modify a readonly table", 2) end
 
-local function read_only(index, ...)
-  local value = setmetatable({}, {__index = index, __newindex = refuse_change, __metatable = false})
-  contents[value] = {...}
+local function proxy_of(index, ...)
+  return {__index = index, __newindex = refuse_change, __metatable = false, contents = {...}}
+end
+
+local function read_only(proxy)
+  local value = setmetatable({}, proxy)
+  contents[value] = proxy.contents
   return value
 end
+
+-- A run gets the table of a library when it first uses that library.
+setmetatable(globals, {__index = function(_, name)
+  if not proxies[name] then
+    error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+  end
+  names[name] = read_only(proxies[name])
+  return names[name]
+end})
 
 -- These functions of Lua ignore metatables, so they would change or see an empty table.
 local foreach, insert = table.foreach, table.insert
@@ -281,13 +294,17 @@ function table.insert(...)
   return insert(...)
 end
 
-local indexes = {coroutine = coroutine, math = math, string = string, table = table}
+for name in ("coroutine math string table"):gmatch("%S+") do
+  proxies[name] = proxy_of(_G[name], _G[name])
+end
 for name, library in pairs(libraries) do
-  indexes[name] = function(_, field)
+  proxies[name] = proxy_of(function(_, field)
     last_line = getinfo(2, "l").currentline
     return library[field]
-  end
+  end, library)
 end
+
+local inheriting_globals = {__index = globals}
 
 local function new_environment(keys, arguments)
   contents = {}
@@ -295,9 +312,8 @@ local function new_environment(keys, arguments)
   -- These options of `collectgarbage` return the same values as in Redis, but have no effect,
   -- because the memory limit relies on the collector.
   tuning = {stop = 0, restart = 0, setpause = 200, setstepmul = 200}
-  local names = setmetatable({KEYS = keys, ARGV = arguments}, {__index = globals})
-  for name, index in pairs(indexes) do names[name] = read_only(index, libraries[name] or index) end
-  names._G = read_only(names, names, globals)
+  names = setmetatable({KEYS = keys, ARGV = arguments, _G = false}, inheriting_globals)
+  names._G = read_only(proxy_of(names, names, globals))
   return names._G
 end
 
@@ -311,9 +327,13 @@ end
 
 -- Lua 5.1 does not collect garbage when an allocation fails. So the limit for allocations is higher
 -- than the script's memory limit. A finalizer checks the script's limit after each collection.
-local function watch_memory(watched)
+-- One finalizer serves all runs until the next collection.
+local is_watching = false
+local function watch_memory()
+  is_watching = true
   getmetatable(newproxy(true)).__gc = function()
-    if watched ~= runs then return end
+    is_watching = false
+    if not environment then return end
     local limit, held, before = settings.memory_bytes / 1024, collectgarbage("count"), 1 / 0
     while held > limit do -- Each collection halves Lua's buffer for strings.
       if held >= before then exit(settings.exit_no_memory) end
@@ -321,7 +341,7 @@ local function watch_memory(watched)
       held, before = collectgarbage("count"), held
     end
     collectgarbage("setpause", 100 + 100 * max(limit / 16, min(held, limit - held)) / held)
-    watch_memory(watched)
+    watch_memory()
   end
 end
 collectgarbage("setstepmul", 0) -- Collections are not incremental, so they leave no garbage.
@@ -342,7 +362,7 @@ end
 -- Returns "invalid" and a message, "failed" and a message with a line, or "returned" and a value.
 local function run(source, keys, arguments, seed)
   environment, protocol, last_line = new_environment(keys, arguments), 2, 1
-  watch_memory(runs)
+  if not is_watching then watch_memory() end
   local script, message = compile_script(source)
   if not script then return "invalid", message end
   running = script
@@ -355,7 +375,7 @@ end
 
 local function forget(...)
   if running then setfenv(running, {}) end
-  environment, contents, running, runs = nil, nil, nil, runs + 1
+  environment, names, contents, running = nil, nil, nil, nil
   collectgarbage("setpause", 200)
   return ...
 end
