@@ -71,7 +71,7 @@ from .settings_file import SettingsFile
 from .snapshots.coordinator import SnapshotCoordinator
 from .snapshots.setup import SnapshotSetup
 from .startup import log_start
-from .status import status_of, storage_alarms
+from .status import brief_status_of, status_of, storage_alarms
 from .turn_budget import Budget
 
 FORWARDED_BYTES_PER_TURN = 256 * 1024
@@ -253,8 +253,10 @@ class Server(NodeContext):
         if self.live is not None:
             self.scheduler.actions[Task.LIVE_EVENTS] = self.live.on_tick
 
-    def status(self) -> dict[str, Any]:
+    def status(self, *, brief: bool = False) -> dict[str, Any]:
         """Return the fields of the reply to ``status``."""
+        if brief:
+            return brief_status_of(self)
         return status_of(
             self,
             router=self.router,

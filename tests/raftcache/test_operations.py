@@ -196,7 +196,7 @@ def test_http_and_near_caches_derive_each_operation_of_the_client(name):
 def test_namespaces_find_exactly_the_keys_of_a_request(name):
     row = OPERATIONS[name]
     texts = {field.name for field in fields_of(row.request) if field.type is operations.Text}
-    keys = texts - {"value", "if_value", "by", "token"}
+    keys = texts - {"value", "if_value", "by", "token", "containing"}
 
     moved = with_prefix(b"n/", dict.fromkeys(texts, b"k"))
 

@@ -122,6 +122,7 @@ class Operation(_ElseBranch, total=False):
     limit: int
     at_rev: int
     keys_only: bool
+    containing: bytes
     count_only: bool
     collections: bool
     reverse: bool
@@ -160,6 +161,7 @@ class NodeRequest(Operation, total=False):
     """A request about a node, or about the state that nodes keep for the Redis gateways."""
 
     at: int
+    brief: bool
     topic: Literal["jobs", "locks"]
 
     # Scripts and cursors

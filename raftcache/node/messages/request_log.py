@@ -27,6 +27,7 @@ from raftcache.store.model.commands import (
     CollectionWrite,
     Copy,
     Fenced,
+    FilteredRange,
     Get,
     GetMany,
     Group,
@@ -200,7 +201,7 @@ def _unwrapped(command: object) -> object:
         return Batch(tuple(map(Get, command.keys)))
     while isinstance(command, (IdempotentCommand, Fenced)):
         command = command.op
-    return command.range if type(command) is ReverseRange else command
+    return command.range if isinstance(command, (ReverseRange, FilteredRange)) else command
 
 
 def _parts(command: Batch | IdempotentBatch | Group | Txn, result: object) -> tuple[Part, ...]:

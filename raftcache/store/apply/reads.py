@@ -5,11 +5,13 @@ block a server nor fill its memory.
 """
 
 from collections.abc import Iterator, Mapping
+from itertools import filterfalse, islice
 from operator import attrgetter
 from typing import Any, Final
 
 from raftcache.common.process.progress import report_progress
 from raftcache.store.model.commands import (
+    FilteredRange,
     Get,
     GetMany,
     Range,
@@ -112,7 +114,9 @@ def stat(context: ExecutionContext, query: Stat) -> SingleResult:
     return CollectionStatResult(*fields, value.type, value.length)
 
 
-def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False) -> SingleResult:
+def get_range(
+    context: ExecutionContext, query: Range, *, reverse: bool = False, containing: bytes = b""
+) -> SingleResult:
     """Read a page of a range, or count its keys."""
     report_progress()
     view = context.view
@@ -143,7 +147,10 @@ def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False)
     differs = view.undo(span, max(at_rev, view.oldest_rev))
     if query.count_only:
         return RangeResult([], view.count(span, differs), False, at_rev)
-    items, more = _page(context, query, view.scan(span, differs, reverse=reverse))
+    if containing:
+        items, more = _filtered_page(context, query, differs, containing)
+    else:
+        items, more = _page(context, query, view.scan(span, differs, reverse=reverse))
     is_mixed = not context.is_query and CollectionItem in map(type, items)
     kind: type[RangeResult] = MixedRangeResult if is_mixed else RangeResult
     return kind(items, len(items), more, at_rev)
@@ -152,6 +159,27 @@ def get_range(context: ExecutionContext, query: Range, *, reverse: bool = False)
 def get_reverse_range(context: ExecutionContext, query: ReverseRange) -> SingleResult:
     """Read a page of a range from its end."""
     return get_range(context, query.range, reverse=True)
+
+
+def get_filtered_range(context: ExecutionContext, query: FilteredRange) -> SingleResult:
+    """List the keys of a page that contain a text."""
+    return get_range(context, query.range, containing=query.text)
+
+
+def _filtered_page(
+    context: ExecutionContext, query: Range, differs: dict[bytes, Record | None], text: bytes
+) -> tuple[list[Item], bool]:
+    """Like :func:`_page`, but read the records only of the keys that are listed."""
+    keyspace, limit = context.keyspace, query.limit
+    unchanged = filterfalse(differs.__contains__, keyspace.keys_in(Span(query.start, query.end)))
+    keys = sorted([*islice(unchanged, limit + 1), *filter(differs.get, differs)])
+    has_more = len(keys) > limit
+    last = keys[limit - 1] if has_more else None
+    # `in` is much slower than `find`, because it first tries to take the text for a number.
+    listed = [key for key in keys[:limit] if key.find(text) >= 0 or key is last]
+    records: Any = ((key, differs.get(key) or keyspace.get(key)) for key in listed)
+    items, is_full = _page(context, query, records)
+    return items, has_more or is_full
 
 
 def _is_unchanged_before_history(context: ExecutionContext, span: Span, at_rev: int) -> bool:
@@ -229,4 +257,5 @@ HANDLERS: Final[Mapping[type, Handler]] = {
     Range: get_range,
     RangeWithCollections: get_range,
     ReverseRange: get_reverse_range,
+    FilteredRange: get_filtered_range,
 }

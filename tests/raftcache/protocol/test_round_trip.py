@@ -1,5 +1,6 @@
 """Requests through decoding, the store and encoding, in JSON and MessagePack."""
 
+import itertools
 from typing import Any
 
 import msgspec
@@ -239,6 +240,35 @@ def test_reverse_is_refused_in_batches_and_transactions(server: Server) -> None:
 
     assert (refused["error"], written["ok"]) == ("unsupported", True)
     assert server(op="txn", then=[backwards])["error"] == "unsupported"
+
+
+@pytest.mark.parametrize("limit", [1, 2, 7, 29, 30, 31])
+@pytest.mark.parametrize("text", ["1", "k2", "absent"])
+def test_a_filtered_page_is_the_plain_page_without_other_keys(
+    server: Server, limit: int, text: str
+) -> None:
+    for number in range(0, 60, 2):
+        revision = server(op="set", key=f"k{number:02}", value="")["store_rev"]
+    for number in range(0, 60, 3):
+        server(op="set", key=f"k{number:02}", value="new")
+        server(op="delete", key=f"k{number + 1:02}")
+
+    for moment, start in itertools.product(({}, {"at_rev": revision}), ("", "k10", "k57")):
+        request = {"op": "range", "start": start, "end": "l", "keys_only": True, "limit": limit}
+        plain = server(**request, **moment)
+        last = plain["items"][-1:] if plain["more"] else []
+        expected = [item for item in plain["items"] if item in last or text in str(item["key"])]
+        filtered = server(**request, **moment, containing=text)
+        assert (filtered["items"], filtered["more"]) == (expected, plain["more"])
+
+
+def test_a_filter_is_refused_where_it_would_be_ignored(server: Server) -> None:
+    request = {"op": "range", "prefix": "", "keys_only": True, "containing": "a"}
+
+    for fields in ({"keys_only": False}, {"reverse": True}, {"count_only": True}):
+        assert server(**request | fields)["error"] == "bad_request"
+    assert server(op="batch", ops=[request])["results"][0]["error"] == "unsupported"
+    assert server(op="txn", then=[request])["error"] == "unsupported"
 
 
 def test_ranges_have_lifetimes_unless_they_pass_through_the_log(server: Server) -> None:

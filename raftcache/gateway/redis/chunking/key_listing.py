@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from raftcache.client.raw import Operation, Result, error_of
-from raftcache.errors import Compacted, Conflict
+from raftcache.errors import Compacted, Conflict, Unsupported
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.databases import Database
@@ -30,7 +30,7 @@ async def run(
     backend: Backend, plan: Plan, database: Database, pattern: Pattern, context: CommandContext
 ) -> Reply:
     """Execute the plan of ``KEYS``."""
-    page = await backend.request(plan.operations[0], context)
+    page = await _read_page(backend, plan.operations[0], pattern, context)
     if not page["more"]:
         return plan.answer([page])
     listing = _Listing(backend, plan.operations[0], database, pattern, context)
@@ -45,6 +45,16 @@ async def run(
                 with contextlib.suppress(Conflict):
                     return await listing.in_transaction()
         return await listing.without_snapshot()
+
+
+async def _read_page(
+    backend: Backend, operation: Operation, pattern: Pattern, context: CommandContext
+) -> Result:
+    """Read a page. The leader leaves out most keys that can't match, unless it runs 1.1.0."""
+    if pattern.infix:
+        with contextlib.suppress(Unsupported):
+            return await backend.request(operation | {"containing": pattern.infix}, context)
+    return await backend.request(operation, context)
 
 
 class _Listing:
@@ -65,6 +75,7 @@ class _Listing:
         self._database = database
         self._pattern = pattern
         self._context = context
+        self._read = partial(_read_page, backend, pattern=pattern, context=context)
 
     async def from_history(self) -> Reply:
         """Read all pages at the revision of the first page.
@@ -77,7 +88,7 @@ class _Listing:
         async def read(operation: Operation) -> Result:
             page, self.first_page = self.first_page, None
             if page is None:
-                page = await self._backend.request(operation | revision, self._context)
+                page = await self._read(operation | revision)
             revision["at_rev"] = page["at_rev"]
             return page
 
@@ -102,7 +113,7 @@ class _Listing:
 
     async def without_snapshot(self) -> Reply:
         """Read each page at the current revision. This always ends, like a ``SCAN``."""
-        return await self._names(partial(self._backend.request, context=self._context))
+        return await self._names(self._read)
 
     async def _names(self, read: Callable[[Operation], Awaitable[Result]]) -> Reply:
         found: list[bytes] = []

@@ -1,6 +1,7 @@
 """The glob patterns of ``KEYS`` and ``SCAN``, with the rules of Redis."""
 
 import re
+from itertools import groupby
 from typing import Final
 
 from raftcache.gateway.redis.limits import PATTERN_BYTES_MAX
@@ -18,6 +19,7 @@ class Pattern:
     """A pattern. Every name that it matches starts with ``prefix``.
 
     ``is_prefix``: the pattern matches every name with this prefix.
+    ``infix`` is the longest text that every such name contains after the prefix.
     """
 
     def __init__(self, text: bytes) -> None:
@@ -26,6 +28,9 @@ class Pattern:
         literals = [token["literal"] for token in tokens] + [None]
         self.prefix = b"".join(literals[: literals.index(None)])
         self.is_prefix = [token["star"] for token in tokens[len(self.prefix) :]] == [b"*"]
+        runs = groupby(literals[len(self.prefix) :], bool)
+        texts = (b"".join(filter(None, run)) for _, run in runs)
+        self.infix = max(texts, key=len)
         parts = [b""]
         for token in tokens:
             if token["star"]:

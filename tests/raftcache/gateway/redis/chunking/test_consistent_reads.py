@@ -76,7 +76,7 @@ def test_keys_shows_one_revision_and_ends_despite_steady_bulk_commits(cluster, f
     commit(cluster, setting([*NAMES, MARKERS[first]]))
     reads = before_each_read(cluster, lambda number: move_marker(cluster, first + number // period))
 
-    assert cluster.wire.ask("KEYS", "*-marker") in map(command, MARKERS)
+    assert cluster.wire.ask("KEYS", "*[-][m]*") in map(command, MARKERS)
     assert len(reads) > 5
 
 
@@ -131,6 +131,17 @@ def test_keys_reads_its_first_page_once(cluster):
     assert cluster.wire.ask("KEYS", "*") == command(*NAMES)
     pages = [request for request in cluster.node.requests if request.get("keys_only")]
     assert len({page["id"] for page in pages if "after" not in page}) == 1 < len(pages)
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_keys_lets_the_leader_filter_if_it_can(cluster, is_refused):
+    commit(cluster, setting(NAMES))
+    if is_refused:
+        cluster.refuse(lambda request: "containing" in request, "unsupported")
+
+    assert cluster.wire.ask("KEYS", "key:*0?7") == command(*NAMES[7::10])
+    assert cluster.wire.ask("KEYS", "k?y*\\07*") == command(NAMES[7], *NAMES[70:80])
+    assert {request.get("containing") for request in cluster.node.requests} >= {b"0", b"07"}
 
 
 def versions_in(reply):

@@ -50,6 +50,16 @@ def test_the_limit_and_the_policy_are_those_of_the_nodes(client):
     }
 
 
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_info_asks_for_the_whole_status_only_if_a_node_has_no_brief_one(cluster, is_refused):
+    if is_refused:
+        cluster.refuse(lambda request: request.get("brief"), "unsupported")
+
+    assert b"maxmemory_policy:volatile-lru" in cluster.wire.ask("INFO")
+    statuses = [request for request in cluster.node.requests if request["op"] == "status"]
+    assert any("brief" not in request for request in statuses) == is_refused
+
+
 @pytest.mark.parametrize(
     ("command", "text"),
     [
