@@ -53,7 +53,8 @@ class Statistics:
         self._error = None
         self._keys = [result["count"] for result in reply["results"]]
         replies = await self._nodes.try_to_ask("status", {"brief": True}, of_all=True)
-        if replies is not None and len(replies) < self._nodes.count:  # 1.1.0 refuses `brief`.
+        # Compatibility with 1.1.0: its nodes refuse `brief`.
+        if replies is not None and len(replies) < self._nodes.count:
             replies = await self._nodes.try_to_ask("status", {}, of_all=True)
         statuses = [status for status in map(Status.of, replies or []) if status.counts]
         self._counts |= {status.node: status.counts for status in statuses if status.counts}

@@ -50,9 +50,9 @@ async def run(
 async def _read_page(
     backend: Backend, operation: Operation, pattern: Pattern, context: CommandContext
 ) -> Result:
-    """Read a page. The leader leaves out most keys that can't match, unless it runs 1.1.0."""
+    """Read a page. The leader leaves out most keys that can't match."""
     if pattern.infix:
-        with contextlib.suppress(Unsupported):
+        with contextlib.suppress(Unsupported):  # Compatibility with 1.1.0: it lacks this field.
             return await backend.request(operation | {"containing": pattern.infix}, context)
     return await backend.request(operation, context)
 
