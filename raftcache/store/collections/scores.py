@@ -10,8 +10,6 @@ from struct import Struct as Packer
 from struct import unpack
 from typing import Final
 
-from raftcache.common.process.progress import with_progress
-
 _DOUBLE: Final = Packer(">d")
 _SCORE_BYTES: Final = 8
 _NEGATIVE_ZERO: Final = _DOUBLE.pack(-0.0)
@@ -52,16 +50,17 @@ member_in: Final = itemgetter(slice(_SCORE_BYTES, None))
 def scores_in(keys: list[bytes], values: list[bytes]) -> list[float]:
     """Return the scores from keys and values of the score tree.
 
-    All prefixes are decoded at once in both ways, and the sign bit of each selects the right one.
+    It reverses :func:`_prefix_of` for all keys at once, with their prefixes in one long integer.
     """
-    prefixes = b"".join([key[:_SCORE_BYTES] for key in with_progress(keys)])
-    negated = unpack(f">{len(keys)}d", prefixes)
-    inverted = unpack(f">{len(keys)}d", prefixes.translate(_INVERTED))
-    decoded = zip(with_progress(values), prefixes[::_SCORE_BYTES], negated, inverted, strict=True)
-    return [
-        -0.0 if value else -high if first_byte & 0x80 else low
-        for value, first_byte, high, low in decoded
-    ]
+    count = len(keys)
+    bits = int.from_bytes(Packer("8s" * count).pack(*keys))
+    signs = int.from_bytes(_NEGATIVE_ZERO * count)
+    below_zero = signs & ~bits
+    bits ^= signs | below_zero - (below_zero >> 63)
+    scores = list(unpack(f">{count}d", bits.to_bytes(_SCORE_BYTES * count)))
+    if any(values):
+        return [-0.0 if value else score for score, value in zip(scores, values, strict=True)]
+    return scores
 
 
 def score_in(key: bytes, value: bytes) -> float:
