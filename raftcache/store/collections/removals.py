@@ -7,7 +7,7 @@ from .actions import ELEMENTS_MAX, Pop, PopRandom, Remove, RemoveRange, Sample
 from .outcome import Outcome
 from .reads import RankRange, check_count, fields_of, read, sample, select
 from .sorted_sets import with_scores_changed
-from .sorted_tree import updated
+from .sorted_tree import absent, with_values, without_existing
 from .tree import without_end, without_ranks
 from .values import Collection
 
@@ -39,7 +39,7 @@ def pop(collection: Collection, action: Pop) -> tuple[Collection, Outcome]:
     root, keys, stored = without_end(ordered, count, collection.width, last=action.last)
     fields = fields_of(collection, ordered, keys, stored)
     if collection.type == "zset" and count:
-        by_member = updated(collection.root, sorted(fields["members"]), _missing)
+        by_member = without_existing(collection.root, sorted(fields["members"]))
         after = Collection(collection.type, by_member, root)
     else:
         after = collection.with_root(root) if count else collection
@@ -57,20 +57,18 @@ def pop_random(collection: Collection, action: PopRandom) -> tuple[Collection, O
 def _without_range(collection: Collection, ranks: RankRange) -> Collection:
     if ranks.root is None or not ranks.length:
         return collection
-    if collection.type == "zset" and ranks.length < collection.length:
-        members = read(collection, ranks, maxsize, reverse=False, values=False)["members"]
+    if collection.type != "zset" or ranks.length == collection.length:
+        rest = without_ranks(ranks.root, ranks.start, ranks.stop, collection.width)
+        return collection.with_root(rest)
+    members = read(collection, ranks, maxsize, reverse=False, values=False)["members"]
+    if ranks.root is collection.root:
         return _without_members(collection, members)
-    return collection.with_root(
-        without_ranks(ranks.root, ranks.start, ranks.stop, collection.width)
-    )
+    by_member = without_existing(collection.root, sorted(members))
+    return Collection("zset", by_member, without_ranks(ranks.root, ranks.start, ranks.stop, 2))
 
 
 def _without_members(collection: Collection, members: Sequence[bytes]) -> Collection:
     keys = sorted(set(members))
     if collection.type == "zset":
-        return with_scores_changed(collection, keys, _missing)
-    return collection.with_root(updated(collection.root, keys, _missing))
-
-
-def _missing(_key: bytes, _value: bytes | None) -> None:
-    return None
+        return with_scores_changed(collection, keys, absent)
+    return collection.with_root(with_values(collection.root, dict.fromkeys(keys)))

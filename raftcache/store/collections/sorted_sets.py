@@ -1,12 +1,12 @@
 """Changes the scores of a sorted set, in both of its trees."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from math import isnan
 
 from .actions import PutScores
 from .outcome import Outcome
 from .scores import element_by_score, pack_score, unpack_score
-from .sorted_tree import Decide, look_up, updated
+from .sorted_tree import Decide, updated, value_of, with_key_replaced, with_values, without_existing
 from .values import Collection
 
 
@@ -32,7 +32,13 @@ def with_scores_changed(
     root = updated(collection.root, members, decide_in_both)
     if root is collection.root:
         return collection
-    second_root = updated(collection.by_score, sorted(by_score), lambda key, _: by_score[key])
+    if len(members) == 1 and len(by_score) == 2:
+        (old_key, _), (key, value) = by_score.items()
+        second_root = with_key_replaced(collection.by_score, old_key, key, value or b"")
+    elif any(value is not None for value in by_score.values()):
+        second_root = with_values(collection.by_score, by_score)
+    else:
+        second_root = without_existing(collection.by_score, sorted(by_score))
     return Collection(collection.type, root, second_root)
 
 
@@ -40,13 +46,14 @@ def put_scores(collection: Collection, action: PutScores) -> tuple[Collection, O
     """Add members, or change their scores."""
     if action.increment:
         return _increment(collection, action)
-    given: dict[bytes, list[float]] = {}
-    for member, score in zip(action.members, action.scores, strict=True):
-        given.setdefault(member, []).append(score)
+    given = _scores_by_member(action)
+    adds_each_once = len(given) == len(action.members) and action.only != "existing"
     changes = 0
 
     def decide(member: bytes, value: bytes | None) -> bytes | None:
         nonlocal changes
+        if value is None and adds_each_once:
+            return pack_score(given[member][0])
         score = None if value is None else unpack_score(value)
         for new in given[member]:
             if new != score and _allows(action, score, new):
@@ -60,9 +67,19 @@ def put_scores(collection: Collection, action: PutScores) -> tuple[Collection, O
     return after, after.outcome(after.length - collection.length, updated=changes)
 
 
+def _scores_by_member(action: PutScores) -> Mapping[bytes, Sequence[float]]:
+    once = dict(zip(action.members, zip(action.scores), strict=True))
+    if len(once) == len(action.members):
+        return once
+    given: dict[bytes, list[float]] = {}
+    for member, score in zip(action.members, action.scores, strict=True):
+        given.setdefault(member, []).append(score)
+    return given
+
+
 def _increment(collection: Collection, action: PutScores) -> tuple[Collection, Outcome]:
-    found = [unpack_score(value) for _, _, value in look_up(collection.root, action.members)]
-    old = found[0] if found else None
+    stored = value_of(collection.root, action.members[0])
+    old = None if stored is None else unpack_score(stored)
     new = action.scores[0] if old is None else old + action.scores[0]
     if isnan(new) and action.only != "new":
         return collection, collection.outcome(unmet="not_a_number")
@@ -71,7 +88,7 @@ def _increment(collection: Collection, action: PutScores) -> tuple[Collection, O
     if new == old:
         return collection, collection.outcome(scores=[new])
     after = with_scores_changed(collection, action.members, lambda _member, _old: pack_score(new))
-    return after, after.outcome(1 - len(found), updated=len(found), scores=[new])
+    return after, after.outcome(int(old is None), updated=int(old is not None), scores=[new])
 
 
 def _allows(action: PutScores, old: float | None, new: float) -> bool:

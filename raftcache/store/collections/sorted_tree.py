@@ -1,7 +1,8 @@
 """Searches and updates a tree of key-value pairs that is sorted by key."""
 
-from bisect import bisect_left
-from collections.abc import Callable, Iterator, Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final, TypeAlias
 
 from raftcache.common.process.progress import report_progress, with_progress
@@ -9,10 +10,23 @@ from raftcache.common.process.progress import report_progress, with_progress
 from . import splices
 from .actions import Wanted
 from .pages import Gap, Page, items_of, pages_with
-from .tree import GapError, Node, Path, first_rank, key_after, leaf_at_key, replaced, with_page
+from .tree import (
+    GapError,
+    Node,
+    Path,
+    first_rank,
+    key_after,
+    leaf_at_key,
+    replaced,
+    tree_of,
+    with_children_replaced,
+    with_page,
+)
 
 Decide: TypeAlias = Callable[[bytes, bytes | None], bytes | None]
 """Takes a key and its old value, and returns the new value. None means that the key is absent."""
+_Splice: TypeAlias = Callable[[Page, Sequence[bytes]], Page | None]
+"""Changes some keys in the bytes of their page. None leaves the change to ``Decide``."""
 _SPLICED_KEYS_MAX: Final = 6
 """With more keys, packing each page again is faster than editing its bytes."""
 
@@ -104,27 +118,19 @@ def with_value(
 
 def with_values(root: Node | None, values: dict[bytes, bytes | None]) -> Node | None:
     """Set or delete keys. The tree is the same as :func:`updated` would return."""
-    keys = sorted(values)
-    position = 0
-    while root is not None and position < len(keys) <= _SPLICED_KEYS_MAX:
-        path, leaf = leaf_at_key(root, keys[position])
-        end = _end_of_page(keys, position, key_after(path))
-        page = leaf if type(leaf) is Page else None
-        for key in keys[position:end]:
-            if page is None or not splices.can_splice(page, key):
-                page = None
-                break
-            page, _ = splices.with_value(page, key, values[key])
-        if page is None:
-            root = updated(root, keys[position:end], values.get)
-        elif page is not leaf:
-            root = with_page(path, page)
-        position = end
-    return updated(root, keys[position:], values.get)
+    # Splicing a new key unpacks its page to find the place, so it only pays for a few keys.
+    pays = len(values) <= _SPLICED_KEYS_MAX or all(new is None for new in values.values())
+    splice = partial(_spliced, values) if pays else None
+    return updated(root, sorted(values), values.get, splice)
+
+
+def without_existing(root: Node | None, keys: Sequence[bytes]) -> Node | None:
+    """Remove keys that are known to exist. The tree is the same as :func:`updated` would return."""
+    return updated(root, keys, absent, splices.without_existing)
 
 
 def with_key_replaced(root: Node | None, old_key: bytes, key: bytes, value: bytes) -> Node | None:
-    """Remove ``old_key`` and add ``key``. The tree is the same as :func:`updated` would return."""
+    """Remove ``old_key`` and add ``key``. The pages are the same as after :func:`updated`."""
     assert root is not None, "the old key exists"
     path, old_leaf = leaf_at_key(root, old_key)
     _, leaf = leaf_at_key(root, key)
@@ -137,7 +143,7 @@ def with_key_replaced(root: Node | None, old_key: bytes, key: bytes, value: byte
         return replaced(path, pages_with(items, 2))
     values = {old_key: None, key: value}
     if type(old_leaf) is Gap or type(leaf) is Gap:  # This asks for both pages at once.
-        return updated(root, sorted(values), lambda changed, _old: values[changed])
+        return with_values(root, values)
     for changed in sorted(values):
         root, _ = with_value(root, changed, values[changed])
     return root
@@ -151,39 +157,95 @@ def _search(items: list[bytes], key: bytes) -> tuple[int, bytes | None]:
     return position, items[position + 1] if exists else None
 
 
-def updated(root: Node | None, keys: Sequence[bytes], decide: Decide) -> Node | None:
+def updated(
+    root: Node | None, keys: Sequence[bytes], decide: Decide, splice: _Splice | None = None
+) -> Node | None:
     """Return the tree with new values from ``decide``. ``keys`` must be sorted and distinct.
 
-    Each page is rewritten at most once. If no value changes, the result is ``root`` itself.
+    Each page and each branch is rewritten at most once. If no value changes, the result is ``root``
+    itself. ``splice`` is tried first for each page that has only a few of the keys.
     """
-    position = 0
-    while position < len(keys):
-        path, items = ([], []) if root is None else _page_for(root, keys, position)
-        next_key = key_after(path)
-        end = _end_of_page(keys, position, next_key)
-        is_append = next_key is None and (not items or items[-2] < keys[position])
-        change = _append_items if is_append else _update_items
-        if change(items, keys[position:end], decide):
-            root = replaced(path, pages_with(items, 2, fill=is_append))
-        position = end
-        report_progress()
-    return root
+    if root is None:
+        return tree_of(_repacked([], keys, decide, is_last=True) or ())
+    try:
+        nodes = _changed(root, keys, decide, splice, is_last=True) if keys else None
+    except GapError:  # Ask for all missing pages at once.
+        raise GapError(missing_pages(root, keys)) from None
+    return root if nodes is None else tree_of(nodes)
+
+
+def absent(_key: bytes, _value: bytes | None) -> None:
+    """Decide that a key is removed."""
+
+
+def _changed(
+    node: Node, keys: Sequence[bytes], decide: Decide, splice: _Splice | None, *, is_last: bool
+) -> Sequence[Node] | None:
+    """Return the nodes that replace a subtree, or None. ``is_last`` if no leaf follows it."""
+    if isinstance(node, Page):
+        if splice and len(keys) <= _SPLICED_KEYS_MAX and (page := splice(node, keys)):
+            return None if page is node else (page,)
+        return _repacked(items_of(node.data), keys, decide, is_last=is_last)
+    if isinstance(node, Gap):
+        raise GapError([])
+    report_progress()
+    firsts = node.firsts
+    changes = {}
+    start = 0
+    while start < len(keys):
+        after = bisect_right(firsts, keys[start], 1)
+        has_next = after < len(firsts)
+        end = bisect_left(keys, firsts[after], start) if has_next else len(keys)
+        child, is_last_child = node.children[after - 1], is_last and not has_next
+        nodes = _changed(child, keys[start:end], decide, splice, is_last=is_last_child)
+        if nodes is not None:
+            changes[after - 1] = nodes
+        start = end
+    return with_children_replaced(node, changes) if changes else None
+
+
+def _spliced(
+    values: Mapping[bytes, bytes | None], page: Page, keys: Sequence[bytes]
+) -> Page | None:
+    new: Page | None = page
+    for key in keys:
+        if new is None or not splices.can_splice(new, key):
+            return None
+        new, _ = splices.with_value(new, key, values[key])
+    return new
+
+
+def _repacked(
+    items: list[bytes], keys: Sequence[bytes], decide: Decide, *, is_last: bool
+) -> list[Page] | None:
+    """Return the pages for the changed items of a page, or None if nothing has changed."""
+    report_progress()
+    is_append = is_last and (not items or items[-2] < keys[0])
+    change = _append_items if is_append else _update_items
+    return pages_with(items, 2, fill=is_append) if change(items, keys, decide) else None
 
 
 def _update_items(items: list[bytes], keys: Sequence[bytes], decide: Decide) -> bool:
     """Change the items of a page in place, and return whether there was any change."""
     present = items[::2]
-    original_length = len(items)
+    count = len(present)
+    shift = 0
     is_changed = False
     for key in with_progress(keys):
         index = bisect_left(present, key)
-        exists = index < len(present) and present[index] == key
-        position = 2 * index + len(items) - original_length
-        old = items[position + 1] if exists else None
-        new = decide(key, old)
-        if new != old:
-            items[position : position + 2 * exists] = () if new is None else (key, new)
-            is_changed = True
+        position = 2 * index + shift
+        old = items[position + 1] if index < count and present[index] == key else None
+        if (new := decide(key, old)) == old:
+            continue
+        is_changed = True
+        if new is None:
+            del items[position : position + 2]
+            shift -= 2
+        elif old is None:
+            items[position:position] = key, new
+            shift += 2
+        else:
+            items[position + 1] = new
     return is_changed
 
 

@@ -1,17 +1,26 @@
 """Reads or changes one element directly in the data of a page, without packing the page again.
 
-This works on pages whose items are joined by separators. The resulting page is identical to the
-page that the ``pages`` module would build. If the page must be split or needs the MessagePack
-encoding, a function returns None instead of a page, and the caller falls back to ``pages``.
+Most functions need a page whose items are joined by separators. The resulting page is identical to
+the page that the ``pages`` module would build. If the page must be split or needs another encoding,
+a function returns None instead of a page, and the caller falls back to ``pages``.
 """
 
 from bisect import bisect_left
+from collections.abc import Sequence
+from struct import Struct as Packer
 from typing import Final
 
+from msgspec.msgpack import encode
+
 from . import pages
-from .pages import SEPARATOR, Page, Width, items_of, make_page
+from .pages import SEPARATOR, Page, Width, first_key, items_of, make_page
 
 _SEPARATOR_BYTE: Final = SEPARATOR[0]
+_SHORT_BYTES: Final = 0xC4
+"""In MessagePack, this byte and a length of one byte precede up to 255 bytes."""
+_SPLICED_COUNT_MIN: Final = 8
+"""From 16 items on, the second and third byte of a MessagePack array are its length."""
+_set_array_length: Final = Packer(">H").pack_into
 
 
 def can_splice(page: Page, item: bytes = b"") -> bool:
@@ -62,6 +71,37 @@ def with_value(page: Page, key: bytes, value: bytes | None) -> tuple[Page | None
         count = page.count + (found is None)
     first = page.first if start else data[1 : data.index(SEPARATOR, 1)]
     return _page_if_fitting(data, count, first, 2), old
+
+
+def without_existing(page: Page, keys: Sequence[bytes]) -> Page | None:
+    """Remove keys that the page is known to have. This also works on a page in MessagePack.
+
+    A key's encoding may occur inside other items too. If it occurs only once, that is the key.
+    """
+    count = page.count - len(keys)
+    if count < _SPLICED_COUNT_MIN:
+        return None
+    data = bytearray(page.data)
+    is_joined = data[0] == _SEPARATOR_BYTE
+    for key in keys:
+        pattern = SEPARATOR + key + SEPARATOR if is_joined else encode(key)
+        start = data.find(pattern)
+        if start < 0 or data.find(pattern, start + 1) >= 0:
+            return None
+        end = start + len(pattern)
+        if is_joined:
+            end = data.find(SEPARATOR, end)
+            del data[start : None if end < 0 else end]
+        elif data[end] != _SHORT_BYTES:
+            return None
+        elif _SEPARATOR_BYTE in data[start : (end := end + 2 + data[end + 1])]:
+            return None  # The page may no longer need MessagePack.
+        else:
+            del data[start:end]
+    if not is_joined:
+        _set_array_length(data, 1, 2 * count)
+    new = bytes(data)
+    return make_page(new, count, first_key(new, 2) if keys[0] == page.first else page.first)
 
 
 def pushed(page: Page, element: bytes, *, left: bool) -> Page | None:

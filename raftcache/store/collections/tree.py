@@ -10,7 +10,7 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -20,6 +20,8 @@ from .actions import Wanted
 from .pages import Gap, Page, Width, items_of, pages_with
 
 CHILDREN_MAX = 32
+_SINGLY_REPLACED_MAX: Final = 4
+"""If more children change, adding up all children again is faster than adjusting the totals."""
 
 
 class Branch(msgspec.Struct, frozen=True, gc=False):
@@ -123,6 +125,22 @@ def with_page(path: Path, page: Page) -> Node:
     return node
 
 
+def with_children_replaced(branch: Branch, changes: dict[int, Sequence[Node]]) -> Sequence[Node]:
+    """Return the branches in which other nodes replace the children at these ascending indexes."""
+    if len(changes) <= _SINGLY_REPLACED_MAX:
+        changed = branch
+        for index, nodes in changes.items():
+            if len(nodes) != 1:
+                break
+            changed = _with_child(changed, index, nodes[0])
+        else:
+            return (changed,)
+    children = list(branch.children)
+    for index, nodes in reversed(changes.items()):
+        children[index : index + 1] = nodes
+    return _branches(children)
+
+
 def tree_of(nodes: Sequence[Node]) -> Node | None:
     """Build a tree over nodes of equal height. Return its root, or None if there are no nodes."""
     while len(nodes) > 1:
@@ -177,10 +195,11 @@ def unshared_bytes(before: Node | None, after: Node | None) -> int:
     old, new = [before], [after]
     old_height, new_height = _height(before), _height(after)
     while old and new:
+        if not (height := max(old_height, new_height)):
+            old = _except(old, new)
+            break
         if old_height == new_height:
             old, new = _except(old, new), _except(new, old)
-        if not (height := max(old_height, new_height)):
-            break
         if old_height == height:
             old, old_height = _children(old), height - 1
         if new_height == height:
@@ -199,6 +218,10 @@ def _children(nodes: list[Node]) -> list[Node]:
 
 def _except(nodes: list[Node], others: list[Node]) -> list[Node]:
     """Remove one node for each of ``others``. A loaded tree may have the same page twice."""
+    by_identity = dict(zip(map(id, nodes), nodes, strict=True))
+    if len(by_identity) == len(nodes):
+        unshared = by_identity.keys() - map(id, others)
+        return list(map(by_identity.__getitem__, unshared))
     counts = Counter(map(id, others))
     rest = []
     for node in with_progress(nodes):
@@ -295,15 +318,11 @@ def _without(node: Node, start: int, stop: int, width: Width) -> Sequence[Node]:
     starts = list(accumulate(node.counts[:-1], initial=0))
     first = max(bisect_right(starts, start) - 1, 0)
     end = bisect_right(starts, stop - 1)
-    kept = [
-        part
+    changes = {
+        index: _without(node.children[index], start - starts[index], stop - starts[index], width)
         for index in range(first, end)
-        for part in _without(
-            node.children[index], start - starts[index], stop - starts[index], width
-        )
-    ]
-    children = (*node.children[:first], *kept, *node.children[end:])
-    return _branches(children)
+    }
+    return with_children_replaced(node, changes)
 
 
 def _with_child(branch: Branch, index: int, new: Node) -> Branch:
