@@ -40,6 +40,8 @@ def test_large_sets_get_the_replies_of_redis(r, real_redis):
             client.sunionstore("all", "all", "sparse"),
             client.smembers("all"),
             client.zinter({"scored": 2, "thirds": 3}, withscores=True),
+            client.zunionstore("bands", ["scored", "thirds"]),
+            client.zrange("bands", 0, -1, withscores=True),
             client.zunionstore("result", ["scored", "sparse"], "MIN"),
             client.zrangestore(
                 "result", "result", 20, 1, byscore=True, desc=True, offset=9, num=999
