@@ -16,7 +16,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 from itertools import chain, cycle, islice, repeat
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from sortedcontainers import SortedList
 
@@ -119,7 +119,7 @@ class OrderedKeys(SortedList):  # type: ignore[misc]  # sortedcontainers has no 
         self._len += len(keys)
         self._index.clear()
 
-    def add_new(self, keys: list[bytes]) -> None:
+    def add_new(self, keys: list[Any]) -> None:
         """Add distinct ``keys`` in any order. None of them may be present."""
         lists, maxes = self._lists, self._maxes
         if not keys:

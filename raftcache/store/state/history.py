@@ -51,7 +51,7 @@ TIMES_VERSION: Final = 6
 
 
 class ChangeBatch(msgspec.Struct, frozen=True, gc=False):
-    """One or more consecutive changes of one kind, each with a revision of its own."""
+    """One or more consecutive changes of one kind."""
 
     first_rev: int
     keys: tuple[bytes, ...]
@@ -60,20 +60,19 @@ class ChangeBatch(msgspec.Struct, frozen=True, gc=False):
     ends: "array[int]"
     """The running total of the sizes of the changes (:func:`change_size`)."""
     kind: int
+    shares_rev: bool = False
+    """Whether all have the same revision. Otherwise, each has one of its own."""
 
     @property
     def last_rev(self) -> int:
         """The revision of the last of them."""
-        return self.first_rev + len(self.keys) - 1
+        return self.first_rev if self.shares_rev else self.first_rev + len(self.keys) - 1
 
     def changes(self, start: int = 0) -> list[Change]:
         """Return them as changes, from a position on."""
-        rev = self.first_rev + start
-        pairs = zip(self.keys[start:], self.befores[start:], strict=True)
-        return [
-            Change(rev, key, _record_of(before), self.kind)
-            for rev, (key, before) in enumerate(pairs, rev)
-        ]
+        revs = revisions_from(self.first_rev, len(self.keys), shared=self.shares_rev)
+        rows = zip(revs[start:], self.keys[start:], self.befores[start:], strict=True)
+        return [Change(rev, key, _record_of(before), self.kind) for rev, key, before in rows]
 
     def without_first(self, count: int) -> "ChangeBatch":
         """Return a batch of the changes after the first ones, which are some but not all."""
@@ -129,7 +128,7 @@ class History:
                 dropped = self._count_dropped(step, oldest)
                 if dropped == self._dropped:
                     break
-                oldest = max(oldest, step.first_rev + dropped - 1)
+                oldest = max(oldest, min(step.first_rev + dropped - 1, step.last_rev))
                 self._drop_from(step, dropped)
             elif (
                 self._count > self.changes_max
@@ -152,7 +151,7 @@ class History:
         too_large = self.size_bytes - self.bytes_max
         if too_large > 0:
             dropped = max(dropped, bisect_left(batch.ends, self._dropped_bytes + too_large) + 1)
-        return min(dropped, len(batch.keys))
+        return len(batch.keys) if dropped and batch.shares_rev else min(dropped, len(batch.keys))
 
     def _drop_from(self, batch: ChangeBatch, dropped: int) -> None:
         """Drop changes of the first step, a batch, until ``dropped`` are dropped in all."""
@@ -223,6 +222,11 @@ class History:
         return not self._steps
 
 
+def revisions_from(first_rev: int, count: int, *, shared: bool) -> Sequence[int]:
+    """Return the revision of each of ``count`` consecutive changes."""
+    return [first_rev] * count if shared else range(first_rev, first_rev + count)
+
+
 def type_flag(value: Value) -> int:
     """Return the flag for the write of a value in :class:`ChangedKeys`."""
     return 0 if isinstance(value, bytes) else OF_COLLECTION[value.type]
@@ -273,9 +277,9 @@ class ChangedKeys:
         self._kinds.append(kind)
         self._size_bytes += CHANGED_KEY_BYTES + len(key)
 
-    def append_all(self, first_rev: int, keys: Sequence[bytes], kind: int) -> None:
-        """Add changes that have a revision each."""
-        self._revs.extend(range(first_rev, first_rev + len(keys)))
+    def append_all(self, revs: Sequence[int], keys: Sequence[bytes], kind: int) -> None:
+        """Add changes of one kind."""
+        self._revs.extend(revs)
         self._keys += keys
         self._kinds += bytes([kind]) * len(keys)
         self._size_bytes += CHANGED_KEY_BYTES * len(keys) + sum(map(len, keys))

@@ -1,4 +1,4 @@
-"""The fast path for plain batches gives the same request as the general path."""
+"""The fast path for plain batches and transactions gives the same request as the general path."""
 
 from typing import Any
 
@@ -42,6 +42,7 @@ FIELDS: dict[str, Any] = {
     "ack": st.just(0),
     "prev": st.just(value=True),
     "id": st.just(1),
+    "if_mod_rev": st.sampled_from([0, 3, 2**63 - 1, 2**63, -1, None, False, 1.0, "1"]),
     "ttl_ms": st.sampled_from([1, TTL_MS_MAX, 0, TTL_MS_MAX + 1, None, 1.5, "1"]),
 }
 KEY = st.sampled_from([b"k", "text", b"", b"x" * 2305])
@@ -49,6 +50,7 @@ PLAIN_OP = st.sampled_from(
     [
         {"op": "set", "key": b"k", "value": b"v"},
         {"op": "set", "key": b"k", "value": b"v", "ttl_ms": 5},
+        {"op": "set", "key": b"k", "value": b"12345678", "if_mod_rev": 0},
         {"op": "get", "key": b"k"},
     ]
 )
@@ -77,6 +79,33 @@ def test_fast_batch_decoding_equals_the_general_path(
         general = decoded(fields)
 
     assert short == general
+
+
+@pytest.mark.parametrize(
+    "odd",
+    [
+        {},
+        *({"if_mod_rev": rev} for rev in (0, 3, 2**63 - 1, 2**63, -1, None, False, 1.0, "1")),
+        *({"ttl_ms": ms, "if_mod_rev": 0} for ms in (1, TTL_MS_MAX, 0, TTL_MS_MAX + 1, None)),
+        *({"value": value} for value in ("text", b"12345678", b"123456789")),
+        *({"key": key} for key in ("text", b"", b"x" * 2304, b"x" * 2305)),
+        {"seq": 1},
+        {"prev": True},
+        {"if_value": b"v"},
+        {"op": "delete"},
+    ],
+)
+@pytest.mark.parametrize("count", [0, 999, 1_000])
+def test_fast_decoding_of_a_transaction_equals_the_general_path(
+    odd: dict[str, Any], count: int
+) -> None:
+    plain = {"op": "set", "key": b"k", "value": b"v"}
+    fields = {"op": "txn", "then": [plain] * count + [plain | odd], "session": 7, "seq": 2}
+    short = decoded(fields)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(operations, "plain_sets", lambda _raw, _value_bytes: None)
+        assert short == decoded(fields)
 
 
 def sets(*seqs: int) -> list[dict[str, Any]]:

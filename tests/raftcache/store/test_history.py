@@ -8,6 +8,7 @@ from unittest.mock import patch
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from raftcache.store.model.records import DELETE, SET, Change, Record, Span, pack
 from raftcache.store.state.history import ChangeBatch, History, change_size
@@ -19,6 +20,7 @@ STEPS = st.one_of(
     st.tuples(st.just("batch"), PAIRS),
     st.tuples(st.just("one by one"), PAIRS),
     st.tuples(st.just("at one revision"), PAIRS),
+    st.tuples(st.just("batch at one revision"), PAIRS),
     st.tuples(st.just("forget"), st.integers(0, 12)),
 )
 
@@ -77,14 +79,14 @@ def test_history_with_batched_appends_matches_a_plain_model(
         if isinstance(what, int):
             up_to = max(oldest, min(rev, what))
         elif isinstance(what, list):
-            together = how == "at one revision"
-            kind = DELETE if together else SET
+            together = how.endswith("at one revision")
+            kind = DELETE if how == "at one revision" else SET
             changes = [
                 Change(rev + 1 if together else number, key, before, kind)
                 for number, (key, before) in enumerate(what, rev + 1)
             ]
-            if how == "batch":
-                history.append_batch(series_of(rev + 1, what))
+            if how.startswith("batch"):
+                history.append_batch(replace(series_of(rev + 1, what), shares_rev=together))
             else:
                 for change in changes:
                     history.append(change)
