@@ -48,10 +48,12 @@ class _Pickle:
         return value if _is_integer(value) else pickle.dumps(value, pickle.HIGHEST_PROTOCOL)
 
     def loads(self, data: bytes) -> Any:
-        try:
-            return int(data)
-        except ValueError:
-            return pickle.loads(data)  # noqa: S301 - frameworks cache any object; see the package
+        if not data.startswith(pickle.PROTO):  # A failed conversion takes longer than unpickling.
+            try:
+                return int(data)
+            except ValueError:
+                pass
+        return pickle.loads(data)  # noqa: S301 - frameworks cache any object; see the package
 
 
 PICKLE: Final = _Pickle()
@@ -127,8 +129,11 @@ class ObjectCache:
         stored: dict[bytes, bytes] = self._run(
             lambda client: client.get_many(names.values()), {}, access="read"
         )
-        found = {key: self._loads(key, stored.get(name)) for key, name in names.items()}
-        return {key: value for key, value in found.items() if value is not MISSING}
+        return {
+            key: value
+            for key, name in names.items()
+            if (value := self._loads(key, stored.get(name))) is not MISSING
+        }
 
     def set_many(self, values: Mapping[str, Any], ttl: float | None) -> set[str]:
         """Store objects; return the keys whose objects can't be stored, and delete these keys."""

@@ -90,7 +90,7 @@ def in_batch(row):
     return row.in_batch
 
 
-PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group", "get_many"}
+PROTOCOL_ONLY = {"set_deadline", "mark", "stat", "group"}
 PROTOCOL_ONLY |= {"redis_cursor", "redis_script", "redis_script_flush"}
 PROTOCOL_ONLY |= {"redis_list", "redis_restore", "redis_hold", "redis_transaction", "redis_workers"}
 PROTOCOL_ONLY |= {"redis_report", "redis_subscriptions"}

@@ -73,6 +73,8 @@ def work_ms(fields: Mapping[str, Any]) -> float:
     """Return how long a busy cluster may need for a request because of its size."""
     operations = fields.get("ops")
     if operations is None:
+        if "keys" in fields:
+            return _OPERATION_MS * len(fields["keys"])
         return _BYTE_MS * len(fields.get("value", b""))
     size_bytes = sum([len(operation.get("value", b"")) for operation in operations])
     return _OPERATION_MS * len(operations) + _BYTE_MS * size_bytes

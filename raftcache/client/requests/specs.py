@@ -249,6 +249,19 @@ def operations_of(operations: Iterable[Operation]) -> list[Operation]:
     return found
 
 
+def get_many(keys: list[bytes]) -> RequestSpec[maps.Result]:
+    """Build a ``get_many``."""
+    return RequestSpec("get_many", {"keys": keys}, Kind.READ, wire.whole_reply)
+
+
+def at_once(
+    writes: list[maps.Operation], fence: Fence | None = None
+) -> RequestSpec[list[maps.Result]]:
+    """Build a ``txn`` without conditions from the fields of its writes. No result is converted."""
+    fields = with_fence({"then": writes}, fence)
+    return RequestSpec("txn", fields, Kind.MUTATION, itemgetter("results"))
+
+
 def count(prefix: Text) -> RequestSpec[int]:
     """Build a ``range`` that returns the number of keys."""
     fields: maps.Operation = {**_range_fields(prefix, None, None), "count_only": True}

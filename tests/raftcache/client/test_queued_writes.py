@@ -128,12 +128,13 @@ def test_every_field_that_names_keys_counts():
     requests = {
         "key": {"key": b"k"},
         "target": {"key": b"a", "target": b"k"},
+        "keys": {"keys": [b"a", b"k"]},
         "prefix": {"prefix": b""},
         "start": {"start": b"k", "end": b"k\0"},
         "fence": {"key": b"a", "fence": {"key": b"k"}},
         **{name: {name: [{"key": b"k"}]} for name in ("ops", "compare", "then", "else")},
     }
-    of_gateways = {"group", "get_many", "redis_transaction"}
+    of_gateways = {"group", "redis_transaction"}
     for row in OPERATIONS.values():
         # A watch reports the write as an event.
         if row.scope == "keys" and row.name not in {*of_gateways, "watch"}:

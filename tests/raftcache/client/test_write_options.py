@@ -145,7 +145,17 @@ def test_many_calls_divide_requests_that_exceed_a_lowered_limit(client):
 
 
 def test_error_of_one_key_in_get_many_is_raised(client, node):
-    node.edit = lambda _request, reply: reply | {"results": [refusal("internal", "unknown")]}
+    errors = [{"position": 1, **refusal("internal", "unknown")}]
+    node.edit = lambda _request, reply: reply | {"errors": errors}
 
-    with pytest.raises(RequestError, match="as scripted"):
-        client.get_many(["k"])
+    with pytest.raises(RequestError, match="as scripted") as raised:
+        client.get_many(["a", "k"])
+
+    assert "position" not in raised.value.extra
+
+
+@pytest.mark.parametrize("variant", ["plain"])
+@pytest.mark.parametrize(("key", "problem"), [("", "is empty"), ("x" * 2_305, "has 2305 bytes")])
+def test_get_many_blames_an_invalid_key(client, key, problem):
+    with pytest.raises(RequestError, match=f"`key` {problem}"):
+        client.get_many(["a", key])
