@@ -49,11 +49,10 @@ OTHERS = st.builds(DeleteResult, st.integers(0, 1)) | st.just(Failure("conflict"
     | st.lists(PLAIN_SETS | GETS | OTHERS, max_size=20)
 )
 def test_fast_batch_reply_equals_the_general_encoding(results: list[Any]) -> None:
-    result = BatchResult(results)
+    for result in BatchResult(results), TxnResult(True, results), ChunkResult(True, results):
+        general = _encode(ASKED, HEADER, _FIELDS[type(result)](result), ok=True)
 
-    general = _encode(ASKED, HEADER, _FIELDS[BatchResult](result), ok=True)
-
-    assert encode_reply(ASKED, HEADER, result) == general
+        assert encode_reply(ASKED, HEADER, result) == general
 
 
 @pytest.mark.parametrize("kind", [TxnResult, ChunkResult])
