@@ -49,7 +49,6 @@ from raftcache.store.collections.actions import (
     ReadAction,
     Slice,
 )
-from raftcache.store.collections.work import elements_per_chunk
 
 from .arguments import at_least
 from .plans import count, reading, writing
@@ -205,24 +204,12 @@ def _cardinality(sources: Sequence[_Source], limit: int) -> int:
     return total
 
 
-def _bands(result: Scored) -> Iterator[list[bytes]]:
-    """Order members so that each chunk of a large transaction rewrites few pages of both trees.
-
-    Members in the order of one tree are scattered over all pages of the other. So they are cut
-    into bands of adjacent members, and each band is sorted by score. With as many bands as a band
-    has chunks, a chunk meets an equally small part of each tree.
-    """
-    members = sorted(result)
-    chunk = elements_per_chunk("zset")
-    size = chunk * min(1 + math.isqrt(len(members) // chunk), ELEMENTS_MAX // chunk)
-    for start in range(0, len(members), size):
-        yield sorted(members[start : start + size], key=result.__getitem__)
-
-
 def _store(execute: Execute, key: bytes, kind: CollectionType, result: Scored) -> int:
     """Replace a key of any type, and return the number of its members."""
     execute(Plan([{"op": "delete", "key": key}], ok))
-    for chunk in _within_limit(sorted(result)) if kind == "set" else _bands(result):
+    for chunk in _within_limit(sorted(result)):
+        if kind == "zset":  # Adjacent members, in the order of scores: few pages of both trees.
+            chunk.sort(key=result.__getitem__)
         action = (
             Put(chunk) if kind == "set" else PutScores(chunk, list(map(result.__getitem__, chunk)))
         )

@@ -1,6 +1,7 @@
 """Commands on collections that need several requests, and their limits."""
 
 import random
+from itertools import chain
 
 import pytest
 import redis
@@ -97,6 +98,31 @@ def test_a_hash_is_written_and_read_in_chunks(r):
     assert r.hmget("none", NAMES) == [None] * MANY
     assert r.hdel("hash", b"none", *NAMES[1:]) == MANY - 1
     assert r.hgetall("hash") == {NAMES[0]: NAMES[0]}
+
+
+def test_members_in_the_order_of_their_scores_need_fewer_chunks(r, monkeypatch):
+    sent = []
+
+    async def handle(request):
+        sent.append(request)
+        return await request.send()
+
+    def requests_of(*command):
+        sent.clear()
+        assert r.execute_command(*command) == MANY - 2
+        return len(sent)
+
+    intercept_requests(monkeypatch, handle)
+    pairs = list(enumerate(NAMES[2:], 1))
+    scattered = requests_of("ZADD", "a", *chain(*random.Random(1).sample(pairs, len(pairs))))
+    in_order = requests_of("ZADD", "b", *chain(*pairs))
+    for key in "ab":
+        r.zadd(key, {"first": 0, "last": MANY})
+    by_rank = requests_of("ZREMRANGEBYRANK", "a", 1, -2)
+    by_score = requests_of("ZREMRANGEBYSCORE", "b", "(0", MANY - 1)
+
+    assert 2 * max(in_order, by_rank, by_score) < scattered
+    assert r.zrange("a", 0, -1) == r.zrange("b", 0, -1) == [b"first", b"last"]
 
 
 @pytest.mark.parametrize("count", [ELEMENTS_MAX + 1, MANY - 1, 10**9, -MANY - 1])
