@@ -164,7 +164,6 @@ def test_import_replaces_its_own_keys_after_the_source_has_changed(shell, source
     source.fill()
     for _ in range(2):  # The receipts of the import that created a key stay too.
         shell.document("import", source.url, *TO_JOBS)
-    receipts = cache.count(RECEIPTS_PREFIX)
     source.run(
         "LPOP long-list", "RPUSH long-list new", "DEL set", "SET set string", "XADD stream * f 1"
     )
@@ -172,7 +171,10 @@ def test_import_replaces_its_own_keys_after_the_source_has_changed(shell, source
     report = shell.document("import", source.url, *TO_JOBS)
 
     assert report["replaced"] == report["written"] == 14
-    assert cache.count(RECEIPTS_PREFIX) <= receipts + 1  # The order of the keys may differ.
+    # The number of receipts depends on the order in which Redis lists its keys.
+    keys = cache.range("redis/15/", keys_only=True).items
+    needed = {rev for key in keys for rev in (key.create_rev, key.mod_rev)}
+    assert {receipt.mod_rev for receipt in cache.items(RECEIPTS_PREFIX)} == needed
     assert shell.document("export", target.url, "--map-db", "15:0")["warnings"] == []
     assert target.contents() == source.contents()
 
