@@ -68,9 +68,13 @@ class ClockGap:
             return False
         if not self._missing() or self._is_short_outage(self.latest_real_ms()):
             return True
-        is_agreed = self.latest_real_ms() - self._agreed_real_ms() <= DISAGREEMENT_MS
         waited_ms = self._real.since_boot_ms() - self.query.since_boot_ms
-        return waited_ms >= (WAIT_MS if is_agreed else DISAGREEMENT_WAIT_MS)
+        return waited_ms >= (WAIT_MS if self.is_agreed else DISAGREEMENT_WAIT_MS)
+
+    @property
+    def is_agreed(self) -> bool:
+        """Whether a majority has about the latest time that was reported so far."""
+        return self.latest_real_ms() - self._agreed_real_ms() <= DISAGREEMENT_MS
 
     @property
     def start_ms(self) -> int:

@@ -132,6 +132,15 @@ def _waits_for_snapshot(cluster: SimulatedCluster) -> bool:
     )
 
 
+def _waits_for_clocks(cluster: SimulatedCluster) -> bool:
+    """Return whether a leader waits for a further report of the time, because two disagree.
+
+    That needs no wrong clock: a node that has never heard a serving leader knows no real time.
+    """
+    gaps = [process.server.maintenance.time.gap for process in cluster.running]
+    return any(gap is not None and not gap.is_agreed for gap in gaps)
+
+
 def _expect_progress(cluster: SimulatedCluster, left_out: list[str]) -> None:
     """Send writes to all nodes until one succeeds."""
     profile = cluster.profile
@@ -140,7 +149,11 @@ def _expect_progress(cluster: SimulatedCluster, left_out: list[str]) -> None:
     end_ms = cluster.scheduler.now_ms + within_ms
     last_ms = cluster.scheduler.now_ms + SNAPSHOTS_MAX * within_ms
     names = [name for name in cluster.names if name not in left_out]
+    allows_disagreement = profile.checks_outages
     while cluster.scheduler.now_ms < end_ms:
+        if not allows_disagreement and _waits_for_clocks(cluster):
+            allows_disagreement = True
+            end_ms += DISAGREEMENT_WAIT_MS
         if _waits_for_snapshot(cluster):
             end_ms = min(last_ms, cluster.scheduler.now_ms + within_ms)
         backoff_ms = _backoff_ms(cluster, names, timeout_ms + profile.tick_ms)
