@@ -349,6 +349,29 @@ def test_a_script_is_stopped_for_the_memory_that_it_holds(wire, form):
     assert reply == STOPPED + b"it has used more than 160 MiB of memory\r\n"
 
 
+COLLECT_AT_EVERY_POINT = """
+from types import SimpleNamespace
+from raftcache.gateway.redis.scripts.sandbox.lua import interpreter
+
+interpreter._SETTINGS["memory_bytes"] = 1 << 20
+lua = interpreter.Interpreter(print)
+
+def run(source, size):
+    lua.collect_garbage()
+    lua.evaluate(source, SimpleNamespace(keys=[], arguments=[bytes(size)]), None, 10)
+
+for size in range(lua.used_bytes() * 3 // 4, lua.used_bytes() * 3 // 2, 96):
+    run(b"return 1", size)
+run(b"local t = {} for n = 1, 1e5 do t[n] = {} end", 0)
+"""
+
+
+def test_the_limit_of_memory_outlasts_a_collection_at_any_point_of_an_earlier_run():
+    ended = subprocess.run([sys.executable, "-c", COLLECT_AT_EVERY_POINT], check=False)
+
+    assert ended.returncode == sandbox.EXIT_NO_MEMORY
+
+
 def test_the_memory_of_a_script_does_not_count_for_the_next(wire):
     for _ in range(3):
         assert wire.ask("EVAL", HOLD.format(150) + "KEYS[1] = t return 1", 0) == b":1\r\n"

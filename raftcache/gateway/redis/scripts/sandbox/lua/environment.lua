@@ -330,8 +330,8 @@ end
 -- One finalizer serves all runs until the next collection.
 local is_watching = false
 local function watch_memory()
-  is_watching = true
-  getmetatable(newproxy(true)).__gc = function()
+  local watcher = newproxy(true) -- The variable keeps it alive until it has its finalizer.
+  getmetatable(watcher).__gc = function()
     is_watching = false
     if not environment then return end
     local limit, held, before = settings.memory_bytes / 1024, collectgarbage("count"), 1 / 0
@@ -343,6 +343,7 @@ local function watch_memory()
     collectgarbage("setpause", 100 + 100 * max(limit / 16, min(held, limit - held)) / held)
     watch_memory()
   end
+  is_watching = true
 end
 collectgarbage("setstepmul", 0) -- Collections are not incremental, so they leave no garbage.
 
