@@ -53,6 +53,24 @@ def test_the_writes_of_a_pipeline_share_a_mebibyte(cluster):
     assert key_counts(cluster) == [10]
 
 
+def test_a_pipeline_of_medium_values_is_sent_in_short_requests(cluster):
+    assert write_in_pipeline(cluster, [bytes(KIB)] * 900) == [OK] * 900
+    assert max(key_counts(cluster)) < 400
+
+
+def test_the_medium_values_of_many_connections_are_sent_in_short_requests(cluster):
+    wires = queue_writes(cluster, 0, [("first", LARGE)])
+    for number in range(4):
+        wires.append(wire := cluster.connect())
+        wire.send(command("MSET", *(x for n in range(100) for x in (f"{number}.{n}", bytes(KIB)))))
+    wait_until(lambda: count_running(cluster) == len(wires), "the writes are queued")
+    cluster.forget_requests()
+    cluster.recover()
+
+    assert [wire.read() for wire in wires] == [OK] * len(wires)
+    assert key_counts(cluster) == [200, 200]
+
+
 @pytest.mark.parametrize(("large", "expected"), [(2, [4]), (3, [2, 3])])
 def test_small_writes_do_not_share_the_commit_of_a_backlog(cluster, large, expected):
     assert write_from_many(cluster, [LARGE] * large + [1, 1]) == expected

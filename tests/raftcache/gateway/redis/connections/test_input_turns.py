@@ -246,7 +246,7 @@ def test_half_received_commands_hold_up_no_others(cluster, monkeypatch):
 
 @pytest.mark.parametrize("database", [0, JOBS])
 def test_no_deadline_passes_while_the_cluster_answers_a_backlog(cluster, monkeypatch, database):
-    monkeypatch.setattr(server_of(cluster)._state.backend.batch_size, "bytes_max", len(LARGE))
+    monkeypatch.setattr(server_of(cluster)._state.backend.batch_size, "_bytes_max", len(LARGE))
     wires = [cluster.connect(database) for _ in range(6)]
     pending = {f"page{number}" for number in range(len(wires))}
     cluster.delay(lambda request: is_write(request) and not pending.isdisjoint(names_in(request)))
