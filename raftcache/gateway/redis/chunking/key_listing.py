@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from raftcache.client.raw import Operation, Result, error_of
-from raftcache.errors import Compacted, Conflict, Unsupported
+from raftcache.errors import Compacted, Conflict, TooLarge, Unsupported
 from raftcache.gateway.redis.backend.backend import Backend
 from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.databases import Database
@@ -52,7 +52,8 @@ async def _read_page(
 ) -> Result:
     """Read a page. The leader leaves out most keys that can't match."""
     if pattern.infix:
-        with contextlib.suppress(Unsupported):  # Compatibility with 1.1.0: it lacks this field.
+        # Compatibility with 1.1.0: it lacks this field. The text may also exceed `limits.request`.
+        with contextlib.suppress(Unsupported, TooLarge):
             return await backend.request(operation | {"containing": pattern.infix}, context)
     return await backend.request(operation, context)
 

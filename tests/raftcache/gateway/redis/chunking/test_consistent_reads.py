@@ -133,11 +133,11 @@ def test_keys_reads_its_first_page_once(cluster):
     assert len({page["id"] for page in pages if "after" not in page}) == 1 < len(pages)
 
 
-@pytest.mark.parametrize("is_refused", [False, True])
-def test_keys_lets_the_leader_filter_if_it_can(cluster, is_refused):
+@pytest.mark.parametrize("refusal", [None, "unsupported", "too_large"])
+def test_keys_lets_the_leader_filter_if_it_can(cluster, refusal):
     commit(cluster, setting(NAMES))
-    if is_refused:
-        cluster.refuse(lambda request: "containing" in request, "unsupported")
+    if refusal:
+        cluster.refuse(lambda request: "containing" in request, refusal)
 
     assert cluster.wire.ask("KEYS", "key:*0?7") == command(*NAMES[7::10])
     assert cluster.wire.ask("KEYS", "k?y*\\07*") == command(NAMES[7], *NAMES[70:80])
