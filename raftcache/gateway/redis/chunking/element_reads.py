@@ -21,7 +21,7 @@ from raftcache.gateway.redis.backend.context import CommandContext
 from raftcache.gateway.redis.commands.collections.plans import seed
 from raftcache.gateway.redis.commands.effects import is_truncated
 from raftcache.gateway.redis.commands.error_replies import check_reply_size
-from raftcache.gateway.redis.commands.plans import Plan
+from raftcache.gateway.redis.commands.plans import Plan, Results
 from raftcache.gateway.redis.limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX
 from raftcache.gateway.redis.resp.replies import Reply, unavailable
 from raftcache.store.collections.actions import (
@@ -286,10 +286,16 @@ async def run(
         return plan.answer(results)
 
 
-async def scan_page(backend: Backend, plan: Plan, context: CommandContext) -> Reply:
-    """Execute the plan of ``HSCAN``, ``SSCAN`` or ``ZSCAN``. Large elements shorten the page."""
-    if len(plan.operations) > 1:  # It asks for only a few elements.
-        return await at_once_if_possible(backend, plan, context)
+async def scan_page(
+    backend: Backend, plan: Plan, context: CommandContext, *, is_extended: bool
+) -> Reply:
+    """Execute the plan of ``HSCAN``, ``SSCAN`` or ``ZSCAN``. Large elements shorten the page.
+
+    ``is_extended``: the plan reads more than its client has asked for. It then never gets the large
+    reply that a shared request may have.
+    """
+    if not is_extended and (results := await _read_at_once(backend, plan, context)):
+        return plan.answer(results)
     page = await result_of(backend, plan.operations[0], 0, context, read=Reader.read_page)
     return plan.answer([page])
 
@@ -298,8 +304,14 @@ async def at_once_if_possible(
     backend: Backend, plan: Plan, context: CommandContext, soft_limit: int | None = None
 ) -> Reply:
     """Execute the plan of a read. It shares a request unless its reply is too large."""
+    if (results := await _read_at_once(backend, plan, context)) is not None:
+        return plan.answer(results)
+    return await run(backend, plan, context, soft_limit)
+
+
+async def _read_at_once(backend: Backend, plan: Plan, context: CommandContext) -> Results | None:
     with contextlib.suppress(TooLarge):
         results = await backend.execute(plan.operations, context)
         if not is_truncated(results):
-            return plan.answer(results)
-    return await run(backend, plan, context, soft_limit)
+            return results
+    return None

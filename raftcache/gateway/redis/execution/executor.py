@@ -107,8 +107,9 @@ async def _run(
             reply = plan.answer(await backend.execute(plan.operations, context))
         case Execution.ELEMENT_SCAN:
             kind = plan.operations[0]["type"]
-            plan = scans.scan(kind, client.session.database, arguments, listing.SCAN_PAGE)
-            reply = await element_reads.scan_page(backend, plan, context)
+            page = scans.scan(kind, client.session.database, arguments, listing.SCAN_PAGE)
+            is_extended = page.operations != plan.operations
+            reply = await element_reads.scan_page(backend, page, context, is_extended=is_extended)
         case _:
             reply = plan.answer(await backend.execute_large(plan.operations, context))
     if execution in (Execution.KEY_SCAN, Execution.ELEMENT_SCAN):

@@ -75,14 +75,23 @@ def test_transactions_and_scripts_get_no_more_than_they_ask_for(r, scan):
     assert len(called) == (20 if scan in {"hscan", "zscan"} else 10)
 
 
-@pytest.mark.parametrize("count", [None, 10_000])
-@pytest.mark.parametrize(("fields", "size"), [(300, 10 * KIB), (3, MIB)])
-def test_large_values_shorten_a_page(r, count, fields, size):
+@pytest.mark.parametrize(("count", "mib_max"), [(None, 1), (10_000, 4)])
+@pytest.mark.parametrize(("fields", "size"), [(500, 10 * KIB), (5, MIB)])
+def test_large_values_shorten_a_page(r, count, mib_max, fields, size):
     pages = pages_of(r, "hscan", fill(r, "hscan", NAMES[:fields], bytes(size)), count=count)
 
     assert names_of(pages) == NAMES[:fields]
     assert {value for page in pages for value in page.values()} == {bytes(size)}
-    assert MIB // 2 < max(map(len, pages)) * size <= MIB
+    assert MIB // 2 < max(map(len, pages)) * size <= mib_max * MIB
+
+
+@pytest.mark.parametrize("scan", SCANS[1:])
+def test_a_large_count_on_a_small_collection_is_an_ordinary_read(cluster, r, scan):
+    key = fill(r, scan, NAMES[:3])
+    cluster.before(lambda request: "reader" in request, {"op": "delete", "key": b"redis/0/k"})
+
+    assert names_of(pages_of(r, scan, key, count=SCAN_PAGE)) == NAMES[:3]
+    assert pages_of(r, scan, key, count=SCAN_PAGE - 1) in ([[]], [{}]), "this one has a reader"
 
 
 @pytest.mark.parametrize("scan", SCANS)
