@@ -8,12 +8,11 @@ writes them anew, after a change of an option, a setting, a description, or the 
 import argparse
 import re
 import sys
-import textwrap
 from pathlib import Path
 from typing import Any
 
 from orchestrator.admin.selectors import HELP
-from orchestrator.cli.dispatch import build_parser, describe, find_command
+from orchestrator.cli.dispatch import build_parser, describe, find_command, wrapped
 from orchestrator.cli.registry import AUDIENCES, GROUPS, WITH_ENDPOINTS
 from orchestrator.hosting.config import FILE_NAME
 from orchestrator.hosting.config.example import example
@@ -98,7 +97,7 @@ def _command(name: str, usage: str) -> str:
         [
             f"### {name}\n",
             f"`{parser.usage if rows else f'{PROGRAM_NAME} {usage}'}`\n",
-            textwrap.fill(_marked(description), COLUMNS, break_on_hyphens=False) + "\n",
+            wrapped(_marked(description), COLUMNS) + "\n",
             *table,
             f"```sh example\n{first_examples}\n```\n",
         ]

@@ -83,27 +83,30 @@ ENOUGH_SEEDS = 500
     switch("--no-shrink", help="do not reduce a failing seed"),
 )
 def run_simulate(call: CommandCall) -> int:
-    """Run whole clusters in virtual time.
+    """Run the real node code on simulated disks, networks and clocks, in virtual time.
 
-    The real node code runs on simulated disks, networks and clocks. Each seed determines a
-    configuration and its faults. The simulator checks Raft's invariants at every step. It also
-    checks that acknowledged writes are on disk, that a majority makes progress once its faults end,
-    that all nodes reach the same state, and that the history is linearizable. A seed that fails is
-    reduced to fewer faults, and printed with the command that repeats it. Profiles: swarm (any
-    faults), frequent_faults, no_faults, snapshots (fewer faults, many snapshots), reconfiguration
-    (membership and leadership changes), points (only crashes at chosen steps), slow_elections (all
-    disks or links stay slow), and read_lease (elections during read leases). These profiles test
-    times to live: real_time (reboots and wrong clocks), and sleep (suspended hosts beside other
-    faults). These profiles add permanent learners: learners, learners_read_lease and
-    learners_real_time. These profiles inject one group of faults each: process, link, leader, disk,
-    directory, member and operator. These profiles test limits: small_limits, full_cache, reserves
-    (locks and workers in a full cache), overload (too many clients), and bounded (heavy writes, a
-    finite disk). These profiles choose what clients use: sessions, watch, admin_writes (compactions
-    and reports of backups), edits (appends, copies, groups and WATCH tokens), jobs (a work queue),
-    collections (with tiny pages), consumer_groups, scripts (write barriers and flushes), and
-    transactions (large transactions). The profile gateways adds the real Redis gateway, with cache
-    clients and job workers, and counts the losses and repeats of jobs that the manual allows. Exit
-    codes: 0 all guarantees held; 1 a guarantee was violated; 64 usage; 130 interrupted.
+    - Each seed determines a configuration and its faults. One that fails is reduced to fewer
+      faults, and printed with the command that repeats it.
+    - The simulator checks Raft's invariants at every step. Acknowledged writes must be on disk, a
+      majority must make progress once its faults end, all nodes must reach the same state, and the
+      history must be linearizable.
+
+    Profiles:
+
+    - Faults: swarm (any faults), frequent_faults, no_faults, snapshots, reconfiguration (members
+      and leaders change), points (crashes at chosen steps), slow_elections (all disks or links stay
+      slow), and read_lease.
+    - One group of faults: process, link, leader, disk, directory, member and operator.
+    - Times to live: real_time (reboots and wrong clocks), and sleep (suspended hosts).
+    - Permanent learners: learners, learners_read_lease and learners_real_time.
+    - Limits: small_limits, full_cache, reserves (locks and workers in a full cache), overload (too
+      many clients), and bounded (heavy writes, a finite disk).
+    - What clients use: sessions, watch, admin_writes, edits (appends, copies, groups and WATCH
+      tokens), jobs (a work queue), collections, consumer_groups, scripts, and transactions.
+    - gateways adds the real Redis gateway, cache clients and job workers, and counts the losses and
+      repeats of jobs that the manual allows.
+
+    Exit codes: 0 all guarantees held; 1 a guarantee was violated; 64 usage; 130 interrupted.
 
     Examples:
         bin/cluster simulate                     # one minute on all cores
