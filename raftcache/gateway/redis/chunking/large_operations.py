@@ -16,6 +16,7 @@ from raftcache.gateway.redis.commands.listing import key_count, page
 from raftcache.gateway.redis.commands.plans import Results
 from raftcache.limits import RANGE_LIMIT_MAX, TRANSACTION_KEYS_MAX
 from raftcache.store.collections.actions import (
+    ELEMENTS_MAX,
     Acknowledge,
     Count,
     Pop,
@@ -93,7 +94,7 @@ async def _write_elements(transaction: PieceExecutor, operation: Operation) -> R
     count = updated = 0
     count_max = elements_per_chunk(operation["type"])
     if "scores" in lists and all(starmap(le, pairwise(lists["scores"]))):
-        count_max *= _IN_ORDER_FACTOR
+        count_max = _members_in_order()
     for piece in _pieces(sizes, count_max, transaction.chunk_bytes):
         smaller = replace(action, **{name: items[piece] for name, items in lists.items()})
         result = await transaction.execute_one(operation | {"action": smaller})
@@ -102,6 +103,10 @@ async def _write_elements(transaction: PieceExecutor, operation: Operation) -> R
         count += result["count"]
         updated += result["updated"]
     return result | {"count": count, "updated": updated}
+
+
+def _members_in_order() -> int:
+    return min(ELEMENTS_MAX, _IN_ORDER_FACTOR * elements_per_chunk("zset"))
 
 
 def _pieces(sizes: list[int], count_max: int, bytes_max: int) -> Iterator[slice]:
@@ -122,7 +127,7 @@ async def _remove_range(transaction: PieceExecutor, operation: Operation) -> Res
     action = operation["action"]
     assert isinstance(action, RemoveRange), "see _DIVIDERS"
     removed = 0
-    action = replace(action, limit=_IN_ORDER_FACTOR * elements_per_chunk("zset"))
+    action = replace(action, limit=_members_in_order())
     while True:
         # The nodes refuse a bare removal whose estimate exceeds a chunk, but execute a group whole.
         group: Operation = {"op": "group", "compare": [], "do": [operation | {"action": action}]}
