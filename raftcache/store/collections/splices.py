@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from struct import Struct as Packer
 from typing import Final
 
-from msgspec.msgpack import encode
+import msgspec
 
 from . import pages
 from .pages import SEPARATOR, Page, Width, first_key, items_of, make_page
@@ -84,7 +84,7 @@ def without_existing(page: Page, keys: Sequence[bytes]) -> Page | None:
     data = bytearray(page.data)
     is_joined = data[0] == _SEPARATOR_BYTE
     for key in keys:
-        pattern = SEPARATOR + key + SEPARATOR if is_joined else encode(key)
+        pattern = SEPARATOR + key + SEPARATOR if is_joined else msgspec.msgpack.encode(key)
         start = data.find(pattern)
         if start < 0 or data.find(pattern, start + 1) >= 0:
             return None

@@ -20,7 +20,8 @@ KEYS_BEFORE = [b"old", b"queue"]
 WRITES = [
     *[("INCR", "n"), ("GETDEL", "old"), ("LPOP", "queue")],
     *[("RENAME", "queue", "renamed"), ("EXPIRE", "renamed", 600)],
-    ("ZADD", "z", *[number // 2 for number in range(2 * MEMBERS)]),
+    # Rising scores would need too few chunks.
+    ("ZADD", "z", *[number // 2 for number in reversed(range(2 * MEMBERS))]),
     *[("INCR", "n"), ("RPUSH", "renamed", "c")],
 ]
 COMMITTED = [1, b"1", b"a", b"OK", 1, MEMBERS, 2, 2]
