@@ -128,6 +128,31 @@ def test_an_update_keeps_what_else_is_in_the_environment(machine):
     assert machine.run(command=activated, cwd=machine.project)[1] == "2.0\n"
 
 
+def test_an_update_keeps_the_users_settings_of_the_environment(machine):
+    edit(machine, ".venv/pyvenv.cfg", "site-packages = false", "site-packages = true")
+    with (machine.project / ".venv/bin/activate").open("a") as script:
+        script.write("export MINE=kept\n")
+    pull(machine)
+
+    assert machine.run("get")[:2] == (0, "2.0\n")
+
+    assert "site-packages = true" in (machine.project / ".venv/pyvenv.cfg").read_text()
+    activated = ["sh", "-c", ". .venv/bin/activate && echo $MINE && tiny"]
+    assert machine.run(command=activated, cwd=machine.project)[1] == "kept\n2.0\n"
+
+
+def test_an_update_keeps_the_docstring_of_a_script(machine):
+    script = machine.project / ".venv" / "bin" / "mine"
+    code = '"""Mine."""\nfrom __future__ import annotations\nprint(__doc__)\n'
+    script.write_text(f"#!{script.with_name('python')}\n{code}")
+    script.chmod(0o755)
+    pull(machine)
+
+    assert machine.run("get")[:2] == (0, "2.0\n")
+
+    assert machine.run(command=[script]) == (0, "Mine.\n", "")
+
+
 def test_offline_a_renamed_clone_goes_on_and_up_updates_it_later(machine):
     machine.project = machine.project.rename(machine.project.with_name("Müller's clone"))
     pull(machine)
