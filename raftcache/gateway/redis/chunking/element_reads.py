@@ -10,7 +10,7 @@ import random
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import chain
-from typing import Any, Final, Literal, TypeAlias, get_args
+from typing import Any, Final, Literal, TypeAlias, TypeVar, get_args
 
 from msgspec.structs import replace
 
@@ -22,7 +22,7 @@ from raftcache.gateway.redis.commands.collections.plans import seed
 from raftcache.gateway.redis.commands.effects import is_truncated
 from raftcache.gateway.redis.commands.error_replies import check_reply_size
 from raftcache.gateway.redis.commands.plans import Plan, Results
-from raftcache.gateway.redis.limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX
+from raftcache.gateway.redis.limits import ELEMENT_OVERHEAD_BYTES, ELEMENT_REPLY_BYTES_MAX, MIB
 from raftcache.gateway.redis.resp.replies import Reply, unavailable
 from raftcache.store.collections.actions import (
     ELEMENTS_MAX,
@@ -42,7 +42,13 @@ from .soft_limits import SKIPPED, fits_whole, has_enough
 
 ATTEMPTS: Final = 3
 """The maximum number of attempts. A read restarts if the leader loses the pinned snapshot."""
+LONG_PAGE_BYTES: Final = 16 * MIB
+"""Where a scan with a high ``COUNT`` ends a page that has exceeded the reply of a shared request.
 
+It is several times that reply, because the nodes have read those elements in vain.
+"""
+
+_Sliced = TypeVar("_Sliced", bound=Slice | Find)
 _Column: TypeAlias = Literal["members", "values", "scores", "numbers", "rows", "deleted"]
 _COLUMNS: Final[tuple[_Column, ...]] = get_args(_Column)
 _LISTED_KEY_BYTES: Final = 400
@@ -142,16 +148,23 @@ class Reader:
             return await self._ask(action, last=True)
         return self._collected.result
 
-    async def read_page(self, action: Action) -> Result:
-        """Like :meth:`read`, but end a slice after its first chunk, which is limited in bytes.
+    async def read_page(self, action: Action, enough_bytes: int = 0) -> Result:
+        """Like :meth:`read`, but end a slice with the chunk that reaches ``enough_bytes``.
 
         If the result has ``more``, its last member has no value: it is the first that was left out.
         """
-        result = await self._ask(action, last=True)
-        if isinstance(action, Slice) and result["more"]:
-            following = replace(action, offset=len(result["members"]), limit=1, values=False)
-            result["members"] += (await self._ask(following, last=True))["members"]
-        return result
+        if not isinstance(action, Slice):
+            return await self.read(action)
+        while True:
+            result = await self._ask(action, last=True)
+            action = _rest_of(action, self._add(result))
+            if not result["more"] or self._collected.size >= enough_bytes:
+                break
+        page = self._collected.result
+        if result["more"]:
+            following = replace(action, limit=1, values=False)
+            page["members"] += (await self._ask(following, last=True))["members"]
+        return page
 
     async def _slice(self, action: Slice | Find) -> None:
         while True:
@@ -164,8 +177,7 @@ class Reader:
             if await self._ends_early(result["count"] - count):
                 await self._ask(Count(), last=True)  # This releases the snapshot.
                 return
-            limit = None if action.limit is None else action.limit - count
-            action = replace(action, offset=action.offset + count, limit=limit)
+            action = _rest_of(action, count)
 
     async def _list(self, action: GroupListing) -> None:
         while True:
@@ -226,6 +238,12 @@ class Reader:
         return result
 
 
+def _rest_of(action: _Sliced, count: int) -> _Sliced:
+    """Return the action that continues a read after ``count`` elements."""
+    limit = None if action.limit is None else action.limit - count
+    return replace(action, offset=action.offset + count, limit=limit)
+
+
 def _fitting(members: list[bytes], bytes_max: int) -> int:
     """Return how many leading members are sure to fit into a request, but at least one."""
     count = min(len(members), ELEMENTS_MAX)
@@ -256,7 +274,7 @@ async def result_of(
     soft_limit: int | None = None,
     read: Callable[[Reader, Action], Awaitable[Result]] = Reader.read,
 ) -> Result:
-    """Execute a read in chunks. Except for one page, this needs :meth:`Backend.large_read`."""
+    """Execute a read in chunks. Except for one chunk, this needs :meth:`Backend.large_read`."""
     if operation["op"] == "group":  # Its condition keeps the result small.
         return (await backend.execute([operation], context))[0]
     room_bytes = None if soft_limit is None else soft_limit - used_bytes
@@ -291,13 +309,17 @@ async def scan_page(
 ) -> Reply:
     """Execute the plan of ``HSCAN``, ``SSCAN`` or ``ZSCAN``. Large elements shorten the page.
 
-    ``is_extended``: the plan reads more than its client has asked for. It then never gets the large
-    reply that a shared request may have.
+    ``is_extended``: the plan reads more than its client has asked for. Its page then has only one
+    chunk.
     """
-    if not is_extended and (results := await _read_at_once(backend, plan, context)):
+    read_page = partial(result_of, backend, plan.operations[0], 0, context)
+    if is_extended:
+        return plan.answer([await read_page(read=Reader.read_page)])
+    if results := await _read_at_once(backend, plan, context):
         return plan.answer(results)
-    page = await result_of(backend, plan.operations[0], 0, context, read=Reader.read_page)
-    return plan.answer([page])
+    async with backend.large_read(context):
+        long_page = partial(Reader.read_page, enough_bytes=LONG_PAGE_BYTES)
+        return plan.answer([await read_page(read=long_page)])
 
 
 async def at_once_if_possible(

@@ -3,6 +3,7 @@
 import pytest
 import redis
 
+from raftcache.gateway.redis.chunking import element_reads
 from raftcache.gateway.redis.commands.listing import SCAN_PAGE
 from raftcache.gateway.redis.limits import KIB, MIB
 from raftcache.limits import KEY_BYTES_MAX
@@ -75,14 +76,16 @@ def test_transactions_and_scripts_get_no_more_than_they_ask_for(r, scan):
     assert len(called) == (20 if scan in {"hscan", "zscan"} else 10)
 
 
-@pytest.mark.parametrize(("count", "mib_max"), [(None, 1), (10_000, 4)])
+@pytest.mark.parametrize(("count", "mib_max"), [(None, 1), (10_000, 3)])
 @pytest.mark.parametrize(("fields", "size"), [(500, 10 * KIB), (5, MIB)])
-def test_large_values_shorten_a_page(r, count, mib_max, fields, size):
+def test_large_values_shorten_a_page(r, monkeypatch, count, mib_max, fields, size):
+    monkeypatch.setattr(element_reads, "LONG_PAGE_BYTES", 5 * MIB // 2)
+
     pages = pages_of(r, "hscan", fill(r, "hscan", NAMES[:fields], bytes(size)), count=count)
 
     assert names_of(pages) == NAMES[:fields]
     assert {value for page in pages for value in page.values()} == {bytes(size)}
-    assert MIB // 2 < max(map(len, pages)) * size <= mib_max * MIB
+    assert (mib_max - 0.5) * MIB < max(map(len, pages)) * size <= mib_max * MIB
 
 
 @pytest.mark.parametrize("scan", SCANS[1:])
