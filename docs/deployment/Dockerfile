@@ -1,5 +1,5 @@
 # An image with the command `raftcache`. Build it in a clone of the repository:
-#   docker build --file docs/deployment/Dockerfile --tag raftcache:1.1.0 .
+#   docker build --file docs/deployment/Dockerfile --tag raftcache:2.0.0 .
 # It runs one node by default. With a password in RAFTCACHE_PASSWORD, this runs a whole cluster:
 #   docker run --env RAFTCACHE_PASSWORD --publish 127.0.0.1:7479:7479 --publish 127.0.0.1:7480:7480
 #     --volume cache:/data --workdir /data --stop-timeout 600 IMAGE up --foreground --plaintext

@@ -18,7 +18,7 @@ _SUFFIXES: Final = (".py", ".lua", ".js", ".css", ".html", ".svg")
 
 
 def build_in(package: Path = PACKAGE) -> str:
-    """Return the version and a checksum of the present code, as in ``1.1.0+5d41402a``.
+    """Return the version and a checksum of the present code, as in ``2.0.0+5d41402a``.
 
     The checksum covers only file names and contents, so it is the same for a clone and for its
     wheel, on any host.
