@@ -37,7 +37,7 @@ def explain_unevictable_data(keyspace: Keyspace, limits: Limits) -> str:
     limit = format_size(limits.cache_bytes)
     if not cause.size:
         return (
-            f"the keys of a request need more than {limit}. "
+            f"the keys of a request need more than can be freed of {limit}. "
             "Use fewer keys at once, or raise cache.max_bytes"
         )
     return (

@@ -239,6 +239,20 @@ def test_a_refusal_is_explained_and_raises_the_alarm_until_there_is_room():
     assert "over_quota" not in alarms(cluster, leader)
 
 
+def test_a_group_that_fits_only_without_the_spared_keys_may_be_split():
+    cluster, leader, _ = ready()
+    assert cluster.ask(leader, "set", key=b"lock", value=b"mine", ttl_ms=HOUR_MS)["ok"]
+    sets = [{"op": "set", "key": b"page", "value": bytes(20_000), "ttl_ms": DAY_MS}]
+    assert cluster.ask(leader, "group", compare=[], do=sets)["ok"]
+    limit(cluster, "volatile-lru", weight(cluster, leader) - 1)
+    assert cluster.ask(leader, "delete", key=b"page")["ok"]
+
+    refusal = cluster.ask(leader, "group", compare=[], do=sets)
+
+    assert SPARED_KEYS in refusal["message"]
+    assert refusal["eviction"] == "volatile-lru"
+
+
 def test_native_locks_above_the_limit_evict_no_login_until_the_limit_is_lowered():
     cluster, leader, _ = ready()
     put(cluster, leader, b"login", DAY_MS)
