@@ -6,7 +6,7 @@ from math import isnan
 from .actions import PutScores
 from .outcome import Outcome
 from .scores import element_by_score, pack_score, unpack_score
-from .sorted_tree import Decide, updated, value_of, with_key_replaced, with_values, without_existing
+from .sorted_tree import Decide, updated, value_of, with_key_replaced, without_existing
 from .values import Collection
 
 
@@ -36,7 +36,7 @@ def with_scores_changed(
         (old_key, _), (key, value) = by_score.items()
         second_root = with_key_replaced(collection.by_score, old_key, key, value or b"")
     elif any(value is not None for value in by_score.values()):
-        second_root = with_values(collection.by_score, by_score)
+        second_root = updated(collection.by_score, sorted(by_score), by_score.get)
     else:
         second_root = without_existing(collection.by_score, sorted(by_score))
     return Collection(collection.type, root, second_root)
