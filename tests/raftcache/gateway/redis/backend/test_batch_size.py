@@ -7,6 +7,8 @@ from raftcache.gateway.redis.backend.command_queue import (
     BYTES_MAX,
     REDUCED_BYTES_MAX,
     REDUCED_SECONDS,
+    SHARED_REQUESTS,
+    SMALL_CALL_BYTES,
 )
 from raftcache.gateway.redis.limits import KIB
 from tests.support.redis_backlog import LARGE, count_running, queue_writes, server_of
@@ -27,7 +29,7 @@ def write_from_many(cluster, values, database=0):
 def write_in_pipeline(cluster, values):
     """Send a pipeline that the gateway reads before it begins; return the replies."""
     cluster.delay(mentions("first"))
-    cluster.wire.send(command("SET", "first", 1))
+    cluster.wire.send(command("SET", "first", bytes(SMALL_CALL_BYTES)))
     cluster.await_delayed()
     data = b"".join(command("SET", *each) for each in enumerate(values))
     cluster.wire.send(data)
@@ -51,6 +53,16 @@ def test_the_writes_of_many_connections_share_a_mebibyte(cluster, database):
 def test_the_writes_of_a_pipeline_share_a_mebibyte(cluster):
     assert write_in_pipeline(cluster, [LARGE] * 10) == [OK] * 10
     assert key_counts(cluster) == [10]
+
+
+@pytest.mark.parametrize("call", [["GET", "k"], ["SET", "k", 1]])
+def test_requests_are_shorter_for_a_while_after_a_small_call(cluster, call):
+    cluster.wire.ask_all([call] * 2)
+
+    assert write_from_many(cluster, [LARGE] * 12) == [6, 6]
+    for _ in range(SHARED_REQUESTS // 2):
+        write_from_many(cluster, [LARGE] * 2)
+    assert write_from_many(cluster, [LARGE] * 12) == [10, 2]
 
 
 def test_a_pipeline_of_medium_values_is_sent_in_short_requests(cluster):
