@@ -141,6 +141,18 @@ def test_an_update_keeps_the_users_settings_of_the_environment(machine):
     assert machine.run(command=activated, cwd=machine.project)[1] == "kept\n2.0\n"
 
 
+def test_a_clone_that_is_renamed_back_keeps_its_settings_and_can_be_activated(machine):
+    edit(machine, ".venv/pyvenv.cfg", "site-packages = false", "site-packages = true")
+
+    for name in ("other", machine.project.name):
+        machine.project = machine.project.rename(machine.project.with_name(name))
+        assert machine.run("up")[0] == 0
+
+    assert "site-packages = true" in (machine.project / ".venv/pyvenv.cfg").read_text()
+    activated = ["sh", "-c", ". .venv/bin/activate && tiny"]
+    assert machine.run(command=activated, cwd=machine.project)[1] == "1.0\n"
+
+
 def test_an_update_keeps_the_docstring_of_a_script(machine):
     script = machine.project / ".venv" / "bin" / "mine"
     code = '"""Mine."""\nfrom __future__ import annotations\nprint(__doc__)\n'
