@@ -5,9 +5,9 @@ from msgspec.structs import force_setattr
 
 from raftcache.gateway.redis.backend.command_queue import (
     BYTES_MAX,
+    MIXED_REQUESTS,
     REDUCED_BYTES_MAX,
     REDUCED_SECONDS,
-    SHARED_REQUESTS,
     SMALL_CALL_BYTES,
 )
 from raftcache.gateway.redis.limits import KIB
@@ -60,7 +60,7 @@ def test_requests_are_shorter_for_a_while_after_a_small_call(cluster, call):
     cluster.wire.ask_all([call] * 2)
 
     assert write_from_many(cluster, [LARGE] * 12) == [6, 6]
-    for _ in range(SHARED_REQUESTS // 2):
+    for _ in range(MIXED_REQUESTS // 2):
         write_from_many(cluster, [LARGE] * 2)
     assert write_from_many(cluster, [LARGE] * 12) == [10, 2]
 
