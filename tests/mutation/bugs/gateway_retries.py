@@ -89,10 +89,6 @@ GATEWAY_RETRY_BUGS = (
     bug(
         "applies the whole limit of a read to each of its chunks",
         "a read in chunks returns what a single reply would",
-        in_gateway(
-            "chunking.element_reads:Reader._slice",
-            "action.limit - count",
-            "action.limit",
-        ),
+        in_gateway("chunking.element_reads:_rest_of", "action.limit - count", "action.limit"),
     ),
 )
