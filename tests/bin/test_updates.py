@@ -153,6 +153,42 @@ def test_a_clone_that_is_renamed_back_keeps_its_settings_and_can_be_activated(ma
     assert machine.run(command=activated, cwd=machine.project)[1] == "1.0\n"
 
 
+def test_an_update_keeps_all_activate_scripts_in_a_folder_with_an_apostrophe(machine):
+    machine.project = machine.project.rename(machine.project.with_name("Ada's"))
+    assert machine.run("up")[0] == 0
+    scripts = [machine.project / ".venv/bin" / name for name in ("activate", "Activate.ps1")]
+    for script in scripts:
+        script.write_bytes(script.read_bytes() + b"# mine\n")
+    pull(machine)
+
+    assert machine.run("get")[:2] == (0, "2.0\n")
+
+    assert all(script.read_bytes().endswith(b"# mine\n") for script in scripts)
+
+
+def test_a_clone_whose_old_path_ends_with_the_new_one_can_be_activated(machine):
+    home = machine.project
+    backup = home.with_name("backup") / home.relative_to("/")
+    backup.parent.mkdir(parents=True)
+
+    for folder in (backup, home):
+        machine.project = machine.project.rename(folder)
+        assert machine.run("up")[0] == 0
+
+    activated = ["sh", "-c", ". .venv/bin/activate && tiny"]
+    assert machine.run(command=activated, cwd=machine.project)[1] == "1.0\n"
+
+
+def test_an_update_replaces_the_packages_of_another_version_of_python(machine):
+    [packages] = machine.project.glob(".venv/lib/python*")
+    older = packages.rename(packages.with_name("python3.10"))
+    pull(machine)
+
+    assert machine.run("get")[:2] == (0, "2.0\n")
+
+    assert not older.exists()
+
+
 def test_an_update_keeps_the_docstring_of_a_script(machine):
     script = machine.project / ".venv" / "bin" / "mine"
     code = '"""Mine."""\nfrom __future__ import annotations\nprint(__doc__)\n'
