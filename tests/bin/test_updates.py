@@ -141,6 +141,69 @@ def test_an_update_keeps_the_users_settings_of_the_environment(machine):
     assert machine.run(command=activated, cwd=machine.project)[1] == "kept\n2.0\n"
 
 
+def test_an_update_uses_the_settings_of_pip_in_the_environment(machine):
+    mine = machine.project / "my-pip.conf"
+    mine.write_text(f"[global]\nfind-links = {machine.wheels}\n")
+    link = machine.project / ".venv" / "pip.conf"
+    link.symlink_to("../my-pip.conf")
+    pull(machine)
+
+    assert machine.run("get", PIP_CONFIG_FILE="", PIP_FIND_LINKS="")[:2] == (0, "2.0\n")
+
+    assert link.resolve() == mine.resolve()
+
+
+@pytest.mark.parametrize("folder", ["project", "moved"])
+@pytest.mark.parametrize("name", ["activate", "activate.local"])
+def test_an_update_does_not_write_through_a_link(machine, name, folder, tmp_path):
+    mine = tmp_path / "mine.sh"
+    mine.write_text("# mine\n")
+    link = machine.project / ".venv" / "bin" / name
+    link.unlink(missing_ok=True)
+    link.symlink_to(mine)
+    machine.project = machine.project.rename(machine.project.with_name(folder))
+    pull(machine)
+
+    assert machine.run("get")[:2] == (0, "2.0\n")
+
+    assert mine.read_text() == "# mine\n"
+    is_written_again = (name, folder) == ("activate", "moved")
+    assert (machine.project / ".venv" / "bin" / name).is_symlink() != is_written_again
+
+
+@pytest.mark.parametrize("folder", ["project", "moved here"])
+def test_scripts_for_another_python_are_left_alone(machine, folder):
+    scripts = {
+        "system": "#!/usr/bin/python3\n",
+        "other": "#!/other/.venv/bin/python\n",
+        "backup": f"#!/backup{machine.project}/.venv/bin/python\n",
+        "shell": "#!/bin/sh\n'''exec' '/an other/.venv/bin/python' \"$0\" \"$@\"\n' '''\n",
+    }
+    for name, text in scripts.items():
+        (machine.project / ".venv" / "bin" / name).write_text(text)
+    machine.project = machine.project.rename(machine.project.with_name(folder))
+    pull(machine)
+
+    assert machine.run("get")[:2] == (0, "2.0\n")
+
+    assert {name: (machine.project / ".venv/bin" / name).read_text() for name in scripts} == scripts
+
+
+@pytest.mark.parametrize("is_outdated", [False, True])
+def test_offline_scripts_follow_each_move_of_a_clone(machine, is_outdated):
+    if is_outdated:
+        pull(machine)
+
+    for name in ("other", "project", "Ada's clone", "project"):
+        machine.project = machine.project.rename(machine.project.with_name(name))
+
+        assert machine.run("status", **OFFLINE)[:2] == (0, "1.0\n")
+
+        activated = ["sh", "-c", ". .venv/bin/activate && tiny"]
+        assert machine.run(command=activated, cwd=machine.project)[1] == "1.0\n"
+    assert machine.run("up")[:2] == (0, "2.0\n" if is_outdated else "1.0\n")
+
+
 def test_a_clone_that_is_renamed_back_keeps_its_settings_and_can_be_activated(machine):
     edit(machine, ".venv/pyvenv.cfg", "site-packages = false", "site-packages = true")
 
