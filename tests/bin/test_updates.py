@@ -204,6 +204,30 @@ def test_offline_scripts_follow_each_move_of_a_clone(machine, is_outdated):
     assert machine.run("up")[:2] == (0, "2.0\n" if is_outdated else "1.0\n")
 
 
+def test_a_move_to_a_path_that_python_refuses_changes_nothing(machine):
+    home = machine.project
+    machine.project = home.rename(home.with_name("at 21:39"))
+    code, _, err = machine.run("up")
+    assert (code, "PATH separator" in err) == (75, True), err
+
+    machine.project = machine.project.rename(home)
+
+    activated = ["sh", "-c", ". .venv/bin/activate && tiny"]
+    assert machine.run(command=activated, cwd=home)[1] == "1.0\n"
+
+
+def test_a_command_waits_while_another_one_follows_a_move(machine):
+    machine.project = machine.project.rename(machine.project.with_name("moved"))
+
+    with (machine.project / ".venv" / ".raftcache-venv").open("r+b") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        process = machine.start("status")
+        assert "waiting" in process.stderr.readline()
+
+    assert process.communicate()[0] == "1.0\n"
+    assert version(machine) == "1.0"
+
+
 def test_a_clone_that_is_renamed_back_keeps_its_settings_and_can_be_activated(machine):
     edit(machine, ".venv/pyvenv.cfg", "site-packages = false", "site-packages = true")
 
