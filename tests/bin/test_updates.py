@@ -204,6 +204,19 @@ def test_offline_scripts_follow_each_move_of_a_clone(machine, is_outdated):
     assert machine.run("up")[:2] == (0, "2.0\n" if is_outdated else "1.0\n")
 
 
+def test_a_copy_with_hard_links_leaves_the_original_alone(machine, tmp_path):
+    original = machine.project / ".venv" / "bin" / "activate"
+    original.chmod(0o444)
+    before = original.read_bytes()
+    copy = tmp_path / "copy"
+    shutil.copytree(machine.project, copy, symlinks=True, copy_function=os.link)
+
+    assert machine.run("status", command=[copy / "bin" / "cluster"]) == (0, "1.0\n", "")
+
+    assert original.read_bytes() == before
+    assert str(copy) in (copy / ".venv" / "bin" / "activate").read_text()
+
+
 def test_a_move_to_a_path_that_python_refuses_changes_nothing(machine):
     home = machine.project
     machine.project = home.rename(home.with_name("at 21:39"))
