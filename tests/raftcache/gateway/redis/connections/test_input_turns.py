@@ -269,9 +269,10 @@ def test_no_deadline_passes_while_a_backlog_of_scripts_is_committed(cluster):
         wire.ask_all([("WATCH", "other"), ("MULTI",), script])  # With `WATCH`, it shares no commit.
     pending = {f"value{number}" for number in range(4)}
     cluster.delay(lambda request: any(value in repr(request) for value in list(pending)))
+    queued = server_of(cluster)._state.scripts.pending_outcomes
     for count, wire in enumerate(wires, 1):
-        wire.send(command("EXEC"))
-        wait_until(lambda count=count: count_running(cluster) == count, "the script is queued")
+        wire.send(command("EXEC"))  # Another script can pass it while it is being compiled.
+        wait_until(lambda count=count: len(queued) == count, "the script is queued")
 
     for number, wire in enumerate(wires):
         value = f"value{number}"  # The time must not pass while its script still runs.
