@@ -28,6 +28,7 @@ COMMITS = {
     "0.9.0": "0d64fc90",
     "1.0.0": "d0470de4",
     "1.1.0": "65ea1f0f",
+    "2.0.0": "55ffa181",
 }
 """The commit of each release. The two previews of 0.1.0 report their version as 0.1.0."""
 RELEASES = list(COMMITS)
