@@ -133,6 +133,7 @@ def test_released_nodes_get_the_rules_of_overlapping_faults(shell):
     assert cluster.status().faults == {}
 
 
+@pytest.mark.parametrize("release", ["1.1.0"])  # The last release without `users`.
 @pytest.mark.parametrize("yaml", ["base_port: auto\nnodes: 1\n"], ids=["one node"])
 def test_a_new_setting_is_refused_while_another_installation_starts_the_nodes(shell, yaml):
     other_build = shell.folder / "raftcache/other_build.py"
