@@ -13,6 +13,8 @@ from typing import Any
 
 import pytest
 
+from raftcache.common.upgrades import OLDEST_NODE_RELEASE
+
 HERE = Path(__file__).parent
 COMMITS = {
     "0.1.0a1": "f8340bf",
@@ -33,8 +35,12 @@ COMMITS = {
 """The commit of each release. The two previews of 0.1.0 report their version as 0.1.0."""
 RELEASES = list(COMMITS)
 """Oldest first."""
-PREVIOUS_RELEASE = RELEASES[-1]
-"""The only release whose running nodes work with the current code."""
+PREVIOUS_RELEASE = OLDEST_NODE_RELEASE
+"""The release that users upgrade from node by node.
+
+It is not always the newest one: a release is recorded before it is published, and an upgrade from
+that recording would go from the current code to itself.
+"""
 PACKAGES = ("raftcache", "orchestrator")
 COMPILED = Path(sys.prefix) / "releases"
 """A cache in the virtual environment, which all runs and their workers share."""
