@@ -27,6 +27,8 @@ ANYTHING = "…"
 VOLATILE = frozenset({"node", "term", "leader", "message", "digest", "at", "build", "cluster"})
 AT_MOST = frozenset({"ttl_ms", "store_rev", "next_rev"})
 """A time is shown as it begins; a node that answers by itself may not have applied all yet."""
+FILLED_LATER = frozenset({"hears"})
+"""These objects are shown empty, as they are for the first seconds of a node."""
 
 
 class Example(msgspec.Struct, frozen=True):
@@ -109,7 +111,7 @@ def same_kind(_name: str, shown: Any, actual: Any) -> bool:
 
 def _differences(shown: Any, actual: Any, place: str, compare: Compare) -> Iterator[str]:
     name = place.rpartition(".")[2]
-    if shown == ANYTHING:
+    if shown == ANYTHING or (name in FILLED_LATER and shown == {} and isinstance(actual, dict)):
         return
     if isinstance(shown, dict) and isinstance(actual, dict) and shown.keys() == actual.keys():
         for key, value in shown.items():
