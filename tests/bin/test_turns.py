@@ -178,7 +178,9 @@ def write(folder, files):
 
 
 def run_pytest(folder, *options, code=0):
-    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", *options]
+    # In the shared temporary folder, pytest would delete the files of earlier runs, which is slow.
+    command = [sys.executable, "-m", "pytest", f"--basetemp={folder}.temporary"]
+    command += ["--disable-plugin-autoload", *options]
     done = subprocess.run(
         command, cwd=folder, capture_output=True, text=True, check=False, timeout=BOUND_S
     )
