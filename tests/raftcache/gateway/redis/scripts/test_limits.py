@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import psutil
 import pytest
@@ -465,28 +466,32 @@ def test_a_stopped_script_fails_its_whole_transaction(wire):
 
 @pytest.fixture
 def held(monkeypatch):
-    """Make a script that reads keys `never` wait without end; return a list of those reads."""
-    waiting = []
+    """Count and delay the reads of keys `never`. They do not end while ``is_blocking`` is set."""
+    held = SimpleNamespace(reads=0, is_blocking=False)
     read = Responder.read
 
     async def slow_read(self, operations):
         if operations[0].get("key", b"").startswith(b"redis/0/never"):
-            waiting.append(operations)
+            held.reads += 1
             await asyncio.sleep(0.05)
+            while held.is_blocking:  # noqa: ASYNC110 - another thread changes it
+                await asyncio.sleep(0.05)
         return await read(self, operations)
 
     monkeypatch.setattr(Responder, "read", slow_read)
-    return waiting
+    return held
 
 
 def test_other_connections_work_while_a_script_loops_and_can_kill_it(gateway, wire, held):
+    held.is_blocking = True  # Further reads would make it a large transaction, with a lock.
     with gateway.wire() as looping:
         looping.send(command("EVAL", f"redis.call('set', 'a', 1) {WAITING}", 1, "a"))
-        wait_until(lambda: held)
+        wait_until(lambda: held.reads)
 
         assert wire.ask("GET", "a") == b"$-1\r\n"
         assert wire.ask("EVAL", "return redis.call('incr', KEYS[1])", 1, "b") == b":1\r\n"
         assert wire.ask("SCRIPT", "KILL") == b"+OK\r\n"
+        held.is_blocking = False
         assert looping.read() == STOPPED + b"it was killed\r\n"
     assert wire.ask("EXISTS", "a") == b":0\r\n"
 
@@ -498,7 +503,7 @@ def test_processes_start_with_the_first_script_and_end_with_the_gateway(endpoint
         wire.ask("GET", "a")
         assert set(interpreters()) <= others
         wire.send(command("EVAL", WAITING, 0))
-        wait_until(lambda: held)
+        wait_until(lambda: held.reads)
         [process] = set(interpreters()) - others
         assert process.rlimit(psutil.RLIMIT_NOFILE) == (0, 0)
 
