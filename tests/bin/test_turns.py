@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from orchestrator.verification.chaos.scenario import shipped
-from tests.released.releases import RELEASES
+from tests.released.releases import PREVIOUS_RELEASE, RELEASES
 from tests.support.paths import ROOT
 from tests.support.turns import (
     JOB_LIBRARIES,
@@ -126,10 +126,11 @@ def test_a_function_without_parameters_is_required_unless_it_is_long():
 def test_the_cases_with_the_previous_release_always_run():
     previous = {
         "tests/released/test_a.py::test_go_back",
-        *(f"tests/released/test_a.py::test_a[{RELEASES[-1]}-{case}]" for case in "ab"),
-        *(f"tests/system/test_a.py::test_a[{case}-{RELEASES[-1]}]" for case in "ab"),
+        f"tests/released/test_a.py::test_a[{RELEASES[-1]}-c]",
+        *(f"tests/released/test_a.py::test_a[{PREVIOUS_RELEASE}-{case}]" for case in "ab"),
+        *(f"tests/system/test_a.py::test_a[{case}-{PREVIOUS_RELEASE}]" for case in "ab"),
     }
-    older = {case.replace(RELEASES[-1], RELEASES[-2]) for case in previous}
+    older = {case.replace(PREVIOUS_RELEASE, RELEASES[0]) for case in previous}
 
     assert required_cases(dict.fromkeys(previous | older, 100), "release") == previous
 

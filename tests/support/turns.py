@@ -13,7 +13,7 @@ from time import monotonic
 
 import pytest
 
-from tests.released.releases import COMMITS, RELEASES
+from tests.released.releases import COMMITS, PREVIOUS_RELEASE, RELEASES
 from tests.system.jobs.systems import PROGRAMS
 
 from .changes import GitError, find_changes, selected_tests
@@ -117,7 +117,7 @@ def lot_of(name, release):
 
 def uses_previous_release(case):
     """Tell this from the name. A case in tests/released counts unless it names an older release."""
-    return RELEASES[-1] in case or (
+    return any(release in case for release in (PREVIOUS_RELEASE, RELEASES[-1])) or (
         case.startswith("tests/released/") and not any(release in case for release in RELEASES)
     )
 
